@@ -84,6 +84,7 @@ class AlarmCode(enum.StrEnum):
     REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"
     SEVERAL_PRIMARIES = "several-primaries", CRITICAL, "Demote all but the owner"
     PRIMARY_BARRED = "primary-barred", CRITICAL, "Demote it, or accept its data with 'flip move'"
+    PRIMARY_SILENT = "primary-silent", CRITICAL, "Fix the service, or promote a standby"
     CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"

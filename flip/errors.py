@@ -99,15 +99,23 @@ class HookFailed(FlipError):
     :ivar clean: whether the hook left nothing behind, because it never started or was undone.
     :ivar killed: whether the hook was killed, so that its progress is unknown.
     :ivar refused: whether flip withheld the hook, so that the failure says nothing about it.
+    :ivar exit_status: that of a program that has exited by itself, if it is known.
     """
 
     def __init__(
-        self, details: str = "", *, clean: bool = False, killed: bool = True, refused: bool = False
+        self,
+        details: str = "",
+        *,
+        clean: bool = False,
+        killed: bool = True,
+        refused: bool = False,
+        exit_status: int | None = None,
     ) -> None:
         super().__init__(details)
         self.clean = clean
         self.killed = killed and not clean
         self.refused = refused
+        self.exit_status = exit_status
 
 
 class AddressError(FlipError):
@@ -127,6 +135,14 @@ class InterfaceUndetected(FlipError):
 
 class CheckFailed(FlipError):
     """A health check failed."""
+
+
+class NoAnswer(CheckFailed):
+    """A health check got no answer."""
+
+
+class StandbyAnswer(CheckFailed):
+    """The service is a standby."""
 
 
 class MalformedMessage(FlipError):

@@ -7,6 +7,9 @@ stall of this node says nothing about the service and is ignored, but at most `f
 so that constant stalls cannot hide a real failure. A link check has no schedule: kernel events are
 its results, and each takes effect once it has lasted for `fall_after` or `rise_after`. A pause
 voids every result of a probe, except those that decide the first state.
+
+A role check that does not pass is either *silent* or a standby. The answer that its `standby`
+setting names counts at once, and a probe without an answer never counts towards a standby.
 """
 
 from __future__ import annotations
@@ -18,9 +21,9 @@ from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.checks.prober import Prober
+from flip.checks.prober import Prober, is_unanswered
 from flip.config import Check
-from flip.errors import CheckFailed
+from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.process.memories import Memory
@@ -43,6 +46,9 @@ class CheckResults(NamedTuple):
     :ivar reason: the reason for the last failure; empty after a success.
     :ivar presumed: whether the check counts as failed only because of `rise_on_start`.
     :ivar differs_since: since when a link's state has contradicted `fit`; None if they agree.
+    :ivar silent: whether a role check does not pass for lack of an answer.
+    :ivar denials: how many of a role check's `failures` were answers.
+    :ivar unanswered: the number of a role check's consecutive probes without an answer.
     """
 
     fit: bool | None
@@ -52,6 +58,13 @@ class CheckResults(NamedTuple):
     reason: str
     presumed: bool = False
     differs_since: float | None = None
+    silent: bool = False
+    denials: int = 0
+    unanswered: int = 0
+
+    def uncounted(self) -> CheckResults:
+        """Return the same state, at the beginning of a new series of results."""
+        return self._replace(successes=0, failures=0, denials=0, unanswered=0)
 
     def changes_at(self, check: Check) -> float | None:
         """Return when `fit` changes if a link stays as it is, or None if it does not."""
@@ -64,6 +77,7 @@ class CheckMemory(Memory, frozen=True):
     """The state of one check; see `CheckResults`.
 
     :ivar due: when its next probe starts; None stands for now.
+    :ivar has_standby: whether the check has the `standby` setting.
     """
 
     system: str
@@ -77,6 +91,10 @@ class CheckMemory(Memory, frozen=True):
     role: bool = False
     presumed: bool = False
     differs_since: float | None = None
+    silent: bool = False
+    denials: int = 0
+    unanswered: int = 0
+    has_standby: bool = False
 
 
 class HealthCheck:
@@ -142,11 +160,18 @@ class HealthCheck:
         """Return the current state."""
         due = self._timers.deadline(self._begin)
         state = self.condition._asdict()
-        return CheckMemory(self._system, self.check.name, due=due, role=self.check.role, **state)
+        return CheckMemory(
+            self._system,
+            self.check.name,
+            due=due,
+            role=self.check.role,
+            has_standby=self.check.standby is not None,
+            **state,
+        )
 
     def resume(self, memory: CheckMemory) -> None:
         """Start checking where the previous run has stopped."""
-        if memory.role != self.check.role:
+        if (memory.role, memory.has_standby) != (self.check.role, self.check.standby is not None):
             self.start_assuming()
             return
         self.condition = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
@@ -161,13 +186,15 @@ class HealthCheck:
         before, self.check, self._prober = self.check, check, prober
         if check == before:
             return
-        self.condition = self.condition._replace(successes=0, failures=0)
+        self.condition = self.condition.uncounted()
         if check.probe != before.probe:
             self.condition = self.condition._replace(differs_since=None)
         # The result of a different probe says nothing about the role.
         renewed = check.role and (not before.role or check.probe != before.probe)
         if renewed:
             self.condition = self.condition._replace(fit=None, presumed=False)
+        if renewed or not check.role:
+            self.condition = self.condition._replace(silent=False)
         if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, 0)
         self._apply()
@@ -237,12 +264,12 @@ class HealthCheck:
         name = (self.check.name,) if self.check.name else ()  # an older `Prober` takes none
         # The probe may complete synchronously.
         probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name)
-        probe.addCallbacks(lambda _: None, _reason).addCallback(self._ended).addErrback(
+        probe.addCallbacks(lambda _: None, _error).addCallback(self._ended).addErrback(
             lambda failure: _log.failure("unexpected error handling a health check result", failure)
         )
 
-    def _ended(self, reason: str | None) -> None:
-        """Handle a probe's result: the reason for its failure, or None on success."""
+    def _ended(self, error: CheckFailed | None) -> None:
+        """Handle a probe's result: its failure, or None on success."""
         self._probe = None
         if self._timers.stopped:
             return
@@ -250,7 +277,7 @@ class HealthCheck:
         elapsed = self._clock.seconds() - self._began
         self._wait(self.check.interval - elapsed, self._begin)
         if not self._is_paused(self._began):
-            self._judge(reason)
+            self._judge(error)
 
     def _overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
@@ -260,7 +287,7 @@ class HealthCheck:
             return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._began
         if not self._is_paused(watched):
-            self._judge(f"still running after {elapsed:.0f} s and cannot be killed")
+            self._judge(NoAnswer(f"still running after {elapsed:.0f} s and cannot be killed"))
 
     @property
     def _is_undecided(self) -> bool:
@@ -270,7 +297,7 @@ class HealthCheck:
         """Return whether a pause voids a result, which also ends the series before it."""
         if self._is_undecided or not self.check.pausable or not self._paused(since):
             return False
-        self.condition = self.condition._replace(successes=0, failures=0)
+        self.condition = self.condition.uncounted()
         return True
 
     def _wait(self, seconds: float, call: Callable[[], None]) -> None:
@@ -278,18 +305,20 @@ class HealthCheck:
         self._timers.clear()
         self._timers.start(seconds, call)
 
-    def _judge(self, reason: str | None) -> None:
+    def _judge(self, error: CheckFailed | None) -> None:
         name, before = self._system, self.condition
-        if reason is None:
+        if error is None:
             self._excused = 0
             successes = before.successes + 1
-            self.condition = before._replace(successes=successes, failures=0, reason="")
+            self.condition = before.uncounted()._replace(successes=successes, reason="")
             if before.fit is None or (not before.fit and successes >= self.check.rise):
                 self._become(True)
             elif before.presumed:
                 self.condition = self.condition._replace(reason=UNPROVEN)
             return
-        if self._stalled(self._began) and self._excused < self.check.fall:
+        reason = error.details
+        excusable = self._excused < self.check.fall and not isinstance(error, StandbyAnswer)
+        if self._stalled(self._began) and excusable:
             self._excused += 1
             _log.info(
                 "{system}: {check} failure ignored because this node stalled: {reason}",
@@ -300,9 +329,11 @@ class HealthCheck:
             return
         failures = before.failures + 1
         self.condition = before._replace(successes=0, failures=failures, reason=reason)
-        if self._is_undecided or (before.fit and failures >= self.check.fall):
+        if self.check.role:
+            self._judge_role(error)
+        elif self._is_undecided or (before.fit and failures >= self.check.fall):
             self._become(False)
-        elif before.fit:
+        if self.condition.fit:
             count = f"{failures} of {self.check.fall}"
             _log.warn(
                 "{system}: the {check} failed ({count}): {reason}",
@@ -312,9 +343,27 @@ class HealthCheck:
                 reason=reason,
             )
 
-    def _become(self, fit: bool) -> None:
+    def _judge_role(self, error: CheckFailed) -> None:
+        """Count the failure of a role check, and become a standby or silent if that is due."""
+        before = self.condition
+        if is_unanswered(self.check, error):
+            self.condition = before._replace(unanswered=before.unanswered + 1)
+        else:
+            self.condition = before._replace(unanswered=0, denials=before.denials + 1)
+        counts = self.condition
+        needed = 1 if self._is_undecided or isinstance(error, StandbyAnswer) else self.check.fall
+        if before.fit is False and not before.silent:
+            if counts.unanswered >= needed:
+                self._become(False, silent=True)
+        elif counts.denials >= needed and not counts.unanswered:
+            self._become(False)
+        elif counts.failures >= needed and not before.silent:
+            self._become(False, silent=True)
+
+    def _become(self, fit: bool, *, silent: bool = False) -> None:
+        self.condition = self.condition._replace(silent=silent)
         kind, text = self._passed() if fit else self._failed()
-        normal = fit or self.check.role
+        normal = fit or (self.check.role and not silent)
         (_log.info if normal else _log.warn)("{system}: {text}", system=self._system, text=text)
         if kind is not None:
             about = EventDetails(self._system, subject=self.check.name or None)
@@ -340,6 +389,11 @@ class HealthCheck:
         failures, penalty = self.condition.failures, self.check.penalty
         often = "" if failures == 1 else f" {failures} times in a row"
         why = f"its {self.check.title} failed{often}: {self.condition.reason}"
+        if self.condition.silent:
+            why = f"its {self.check.title} gets no answer: {self.condition.reason}"
+            return "role", f"this node's role is unknown, {why}"
+        if self.check.standby is not None:
+            return "role", f"this node is a standby, as its {self.check.title} reports"
         if self.check.role:
             return "role", f"this node is a standby, {why}"
         if penalty:
@@ -350,10 +404,10 @@ class HealthCheck:
         """Impose the effect of the current state, and only then withdraw the previous one."""
         check, fit = self.check, self.condition.fit
         before, self._exclusion = self._exclusion, None
-        if check.role:
-            self._role_checked(self._system, fit)
         if fit is None:
             self._impose(ExclusionCause.UNCHECKED, "has no result yet")
+        elif self.condition.silent:
+            self._impose(ExclusionCause.NO_ANSWER, "gets no answer")
         elif not fit and check.role:
             self._impose(ExclusionCause.STANDBY, "does not pass, so this node is a standby")
         elif not fit and not check.penalty:
@@ -361,6 +415,8 @@ class HealthCheck:
             down = check.kind == "link" and self.condition.differs_since is None
             self._impose(ExclusionCause.LINK if down else ExclusionCause.CHECK, "is failing")
         self._eligibility.penalize(self._system, check.name, check.penalty if fit is False else 0)
+        if check.role:
+            self._role_checked(self._system, None if self.condition.silent else fit)
         if before != self._exclusion:
             self._withdraw(before)
 
@@ -377,11 +433,11 @@ class HealthCheck:
             self._eligibility.remove(exclusion.cause, exclusion.system, exclusion.subject)
 
 
-def _reason(failure: Failure) -> str:
+def _error(failure: Failure) -> CheckFailed:
     """Return why a probe failed; log unexpected exceptions as bugs."""
     if isinstance(failure.value, CheckFailed):
-        return failure.value.details
+        return failure.value
     if isinstance(failure.value, CancelledError):
-        return "the check was cancelled"
+        return NoAnswer("the check was cancelled")
     _log.failure("unexpected error running a health check", failure)
-    return failure.getErrorMessage()
+    return NoAnswer(failure.getErrorMessage())

@@ -20,7 +20,7 @@ from twisted.internet.interfaces import (
     IReactorTime,
     IStreamClientEndpoint,
 )
-from twisted.internet.protocol import Protocol
+from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from twisted.web.client import URI, Agent, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
@@ -28,10 +28,10 @@ from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 import flip
-from flip.checks.tcp import described, endpoint, quiet, within
+from flip.checks.tcp import check_error, described, endpoint, quiet, within
 from flip.config import Check
 from flip.config.redaction import redact_urls
-from flip.errors import CheckFailed
+from flip.errors import CheckFailed, StandbyAnswer
 from flip.unexpected import UnexpectedErrors
 
 if TYPE_CHECKING:
@@ -79,14 +79,22 @@ class HttpProbe:
         uri = URI.fromBytes(self._check.target.encode("ascii"))
         uri.path = uri.path or b"/"  # Twisted adds it only if there is no query
         answered = agent.request(b"GET", uri.toBytes(), self._headers, None)
-        done = within(self._reactor, self._check.timeout, answered)
-        return done.addCallbacks(self._judge, self._failed, errbackArgs=(tls,))
+        judged: Deferred[None] = answered.addCallback(self._judge)
+        return within(self._reactor, self._check.timeout, judged).addErrback(self._failed, tls)
 
-    def _judge(self, response: IResponse) -> None:
+    def _judge(self, response: IResponse) -> Deferred[None] | None:
+        check = self._check
+        answer = f"returned status {response.code}, expected {check.expect}"
+        if response.code != check.expect and isinstance(check.standby, bytes):
+            search = _StandbySearch(check.standby, answer)
+            response.deliverBody(search)
+            return search.failed
         response.deliverBody(_DiscardBody())
-        if response.code != self._check.expect:
-            answer = f"returned status {response.code}, expected {self._check.expect}"
-            raise CheckFailed(f"{self._redacted_url}: {answer}")
+        if response.code == check.standby:
+            raise StandbyAnswer(answer)
+        if response.code != check.expect:
+            raise CheckFailed(answer)
+        return None
 
     def _failed(self, failure: Failure, tls: TlsClient | None = None) -> None:
         if isinstance(failure.value, ResponseFailed | RequestTransmissionFailed):
@@ -94,7 +102,7 @@ class HttpProbe:
             reason = "; ".join((tls and tls.explain(one)) or _reason(one) for one in reasons)
         else:
             reason = described(failure)
-        raise CheckFailed(f"{self._redacted_url}: {reason}")
+        raise check_error(failure, f"{self._redacted_url}: {reason}")
 
 
 def _reason(failure: Failure) -> str:
@@ -155,3 +163,29 @@ class _DiscardBody(Protocol):
         if self._left < 0 and self.transport is not None:
             # Not `loseConnection`: TLS would keep reading until the peer stops sending.
             cast(IPushProducer, self.transport).stopProducing()
+
+
+class _StandbySearch(_DiscardBody):
+    """A protocol that searches the body of an unexpected response for a standby's answer.
+
+    :param details: describes the response.
+    :ivar failed: fails with `StandbyAnswer` on a match, or else with `CheckFailed` at the end.
+    """
+
+    def __init__(self, standby: bytes, details: str) -> None:
+        super().__init__()
+        self.failed: Deferred[None] = Deferred()
+        self._standby = standby
+        self._details = details
+        self._tail = b""
+
+    def dataReceived(self, data: bytes) -> None:
+        received = self._tail + data
+        self._tail = received[-len(self._standby) :]
+        if self._standby in received and not self.failed.called:
+            self.failed.errback(StandbyAnswer(self._details))
+        super().dataReceived(data)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        if not self.failed.called:
+            self.failed.errback(CheckFailed(f'{self._details} or the "standby" string'))

@@ -7,7 +7,19 @@ from typing import Protocol
 
 from twisted.internet.defer import Deferred
 
+from flip.config import Check
+from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
 from flip.kernel.interface import AddressObserver, Link
+
+
+def is_unanswered(check: Check, error: CheckFailed) -> bool:
+    """Return whether the failure of a role check says nothing about the role.
+
+    Without `standby`, a closed port or an exit status may be how the service says "standby".
+    """
+    if check.standby is None:
+        return isinstance(error, NoAnswer)
+    return not isinstance(error, StandbyAnswer)
 
 
 class LinkSource(Protocol):
@@ -37,7 +49,8 @@ class Prober(Protocol):
         probe's processes and closes its connections.
 
         :returns: fires if this node can serve the system; otherwise fails with `CheckFailed`, which
-            gives the reason.
+            gives the reason. That is a `NoAnswer` after a timeout, and a `StandbyAnswer` if the
+            response matches the check's `standby`.
         """
 
     def links(self) -> LinkSource:

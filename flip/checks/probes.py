@@ -13,7 +13,7 @@ from flip.checks.link import LinkProbe
 from flip.checks.prober import LinkSource
 from flip.config import Check, Config, System
 from flip.config.values import VERIFY_NAME
-from flip.errors import CheckFailed, HookFailed
+from flip.errors import CheckFailed, HookFailed, NoAnswer, StandbyAnswer
 from flip.programs.call import Hook, HookCall
 from flip.programs.runner import Runner
 
@@ -38,10 +38,20 @@ class RunProbe:
             hook, "check", system.name, "", config, node, check.timeout, members=("",)
         )
         self._runner = runner
+        self._standby = check.standby
 
     def look(self) -> Deferred[None]:
         """Run the hook; fail with `CheckFailed` on a non-zero exit status or a timeout."""
-        return self._runner.run(self._call).addCallbacks(lambda _: None, _failed)
+        return self._runner.run(self._call).addCallbacks(lambda _: None, self._failed)
+
+    def _failed(self, failure: Failure) -> None:
+        failure.trap(HookFailed)
+        error: HookFailed = failure.value  # type: ignore[assignment]
+        if error.exit_status is None:
+            raise NoAnswer(error.details)
+        if error.exit_status == self._standby:
+            raise StandbyAnswer(error.details)
+        raise CheckFailed(error.details)
 
 
 class Probes:
@@ -91,9 +101,3 @@ class Probes:
         from flip.kernel.addressing.watch import LinkWatch
 
         return LinkWatch(self._reactor)
-
-
-def _failed(failure: Failure) -> None:
-    failure.trap(HookFailed)
-    error: HookFailed = failure.value  # type: ignore[assignment]
-    raise CheckFailed(error.details)

@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
-from twisted.internet.error import ConnectError, ConnectionDone
+from twisted.internet.error import ConnectError, ConnectionDone, TCPTimedOutError
+from twisted.internet.error import TimeoutError as ConnectTimeout
 from twisted.internet.interfaces import IReactorTime, IStreamClientEndpoint
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
@@ -20,7 +21,7 @@ from twisted.python.failure import Failure
 from flip.config import Check
 from flip.config.locations import LONGEST, shown
 from flip.config.sections.checks import host_and_port
-from flip.errors import CheckFailed
+from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
 from flip.timers import Timers
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
@@ -44,15 +45,18 @@ class TcpProbe:
     def look(self) -> Deferred[None]:
         """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response."""
         wanted = self._check.answer
+        standby = self._check.standby if isinstance(self._check.standby, bytes) else None
         protocol = (
-            Protocol if wanted is None else partial(SendExpectProtocol, self._check.send, wanted)
+            Protocol
+            if wanted is None
+            else partial(SendExpectProtocol, self._check.send, wanted, standby)
         )
         connected: Deferred[Any] = self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
         connected.addCallback(_hang_up if wanted is None else _answered)
         return within(self._reactor, self._check.timeout, connected).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
-        raise CheckFailed(f"{self._check.target}: {described(failure)}")
+        raise check_error(failure, f"{self._check.target}: {described(failure)}")
 
 
 class SendExpectProtocol(Protocol):
@@ -63,16 +67,18 @@ class SendExpectProtocol(Protocol):
     therefore half-closed: a live service then responds or disconnects, whatever its protocol,
     including TLS.
 
+    :param standby: ends the wait with `StandbyAnswer` if it arrives before the expected response.
     :ivar answered: fires on the expected response, or fails with `CheckFailed`. Cancelling it
         aborts the connection.
     """
 
     transport: Any
 
-    def __init__(self, send: bytes, expect: bytes) -> None:
+    def __init__(self, send: bytes, expect: bytes, standby: bytes | None = None) -> None:
         self.answered: Deferred[None] = Deferred(lambda _: self.transport.abortConnection())
         self._send = send
         self._expect = expect
+        self._standby = standby
         self._received = bytearray()
 
     def connectionMade(self) -> None:
@@ -87,9 +93,15 @@ class SendExpectProtocol(Protocol):
         if self.answered.called:
             return
         # Do not rescan earlier data, however slowly the rest arrives.
-        begin = max(0, len(self._received) - len(self._expect))
+        longest = max(len(self._expect), len(self._standby or b""))
+        begin = max(0, len(self._received) - longest)
         self._received += data
-        if self._received.find(self._expect, begin) >= 0:
+        expected_at = self._received.find(self._expect, begin)
+        standby_at = self._received.find(self._standby, begin) if self._standby else -1
+        if standby_at >= 0 and not 0 <= expected_at < standby_at:
+            self.answered.errback(StandbyAnswer(f"received {_quoted(self._standby or b'')}"))
+            self.transport.loseConnection()
+        elif expected_at >= 0:
             self._end(None)
         elif len(self._received) > LONGEST_ANSWER:
             self._end(f"received {_quoted(self._received)} and more")
@@ -117,7 +129,7 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
     After an event loop stall, timers run before I/O, so a response that arrived in time would
     otherwise count as a timeout.
 
-    :returns: the same Deferred, which fails with `CheckFailed` on timeout.
+    :returns: the same Deferred, which fails with `NoAnswer` on timeout.
     """
     timers = Timers(clock)
     expired = False
@@ -130,7 +142,7 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
     def ended(result: T | Failure) -> T | Failure:
         timers.stop()
         if expired and isinstance(result, Failure):
-            raise CheckFailed(f"no response within {seconds:g} s")
+            raise NoAnswer(f"no response within {seconds:g} s")
         return result
 
     timers.start(seconds, timers.start, 0, expire)
@@ -157,6 +169,15 @@ def quiet(factory: Any) -> Any:
         inner.noisy = False
         inner = getattr(inner, "wrappedFactory", None)
     return factory
+
+
+def check_error(failure: Failure, details: str) -> CheckFailed:
+    """Return the kind of `CheckFailed` that stands for a probe's failure."""
+    if failure.check(NoAnswer, ConnectTimeout, TCPTimedOutError):
+        return NoAnswer(details)
+    if failure.check(StandbyAnswer):
+        return StandbyAnswer(details)
+    return CheckFailed(details)
 
 
 def described(failure: Failure) -> str:

@@ -117,10 +117,12 @@ class Check:
     :ivar server_name: the name for SNI and verification, if it differs from the Host header.
     :ivar ca_file: the trusted authorities, relative to the directory of the configuration file.
     :ivar verify: whether the server's certificate is verified.
-    :ivar role: whether passing means that the node is primary, and failing that it is a standby.
+    :ivar role: whether passing means that the node is primary.
     :ivar rise_after: how long a link must stay up to count as up; `fall_after` is the counterpart.
     :ivar rise_on_start: whether the check counts as failed when the node starts.
     :ivar user: the user of a run check's program, if it is not the daemon's.
+    :ivar standby: the status, or the bytes in the response, with which the service of a role check
+        says that it is a standby. Any other failure is then no answer.
     """
 
     kind: str
@@ -144,6 +146,7 @@ class Check:
     fall_after: float = 0.0
     rise_on_start: bool = False
     user: str | None = None
+    standby: int | bytes | None = None
 
     @property
     def program(self) -> Program:

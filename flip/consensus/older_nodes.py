@@ -13,7 +13,7 @@ from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
 from flip.log import few
 from flip.membership.roster import Roster
-from flip.wire.messages import SERVICES, ConsensusResponse, RestartState
+from flip.wire.messages import ROLE_ANSWERS, SERVICES, ConsensusResponse, RestartState
 
 Answers = Mapping[str, ConsensusResponse]
 NO_ANSWERS: Answers = MappingProxyType({})
@@ -28,8 +28,9 @@ def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Gene
     found = {}
     for id in roster.others:
         member, answer = roster[id], answers.get(id)
-        if (member.features | (answer.features if answer else 0)) & SERVICES:
-            found[id] = Generation.SERVICES
+        features = member.features | (answer.features if answer else 0)
+        if features & SERVICES:
+            found[id] = Generation.ROLE_ANSWERS if features & ROLE_ANSWERS else Generation.SERVICES
         elif answer and answer.running:
             found[id] = Generation.RESTARTS
         elif member.record is not None:

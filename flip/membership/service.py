@@ -39,6 +39,7 @@ from flip.wire.claims import data_digest
 from flip.wire.messages import (
     INCARNATIONS,
     PEER_PROBES,
+    ROLE_ANSWERS,
     SERVICES,
     Record,
     RestartState,
@@ -235,7 +236,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=PEER_PROBES | SERVICES,
+            features=PEER_PROBES | SERVICES | ROLE_ANSWERS,
         )
         self.own = OwnRecord(
             self.roster,

@@ -18,7 +18,17 @@ def checks_of(system: SystemStatus) -> list[NamedCheck]:
     check = system["check"]
     if check is None:
         return []
-    return [{"name": "", "kind": "", "penalty": 0, "role": False, "changes_in": None, **check}]
+    return [
+        {
+            "name": "",
+            "kind": "",
+            "penalty": 0,
+            "role": False,
+            "silent": False,
+            "changes_in": None,
+            **check,
+        }
+    ]
 
 
 def title(check: NamedCheck) -> str:

@@ -82,7 +82,8 @@ def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
     system = reconciler.systems[name]
     if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
         yield f"{name} has been undrained meanwhile"
-    if system.wanted and node.config.id in reconciler.cluster_view.candidates(name).servers:
+    is_candidate = node.config.id in reconciler.cluster_view.candidates(name).servers
+    if system.wanted and (is_candidate or reconciler.cluster_view.keeps_unconfirmed(name)):
         if node.config.systems[name].role_check:
             yield f"this node is the primary of {name}, so switch the service over to a standby"
         else:

@@ -333,9 +333,10 @@ def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
     explained |= {one["subject"] for one in _active(status) if one["code"] == AlarmCode.NO_WATCHDOG}
     for name, system in status["systems"].items():
         alarmed = name in explained
-        for check in (
-            one for one in checks_of(system) if one["fit"] is False and not one.get("role")
-        ):
+        for check in checks_of(system):
+            is_standby = check.get("role") and not check.get("silent")
+            if check["fit"] is not False or is_standby:
+                continue
             cost = f" (penalty {check['penalty']})" if check["penalty"] else ""
             why = f": {check['reason']}" if check["reason"] else ""
             text = f"{name}: the {title(check)} is failing on this node{cost}{why}"

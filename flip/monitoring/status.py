@@ -333,6 +333,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
                 "kind": one.kind,
                 "penalty": one.penalty,
                 "role": one.role,
+                "silent": results.silent,
                 "changes_in": _time_until(node, results.changes_at(one)),
             }
             for one, results in node.health.results(name)
@@ -374,6 +375,8 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
         return "a hook failed and will be retried shortly"
     if not node.reconciler.readiness.open:
         return "this node has no quorum or is not ready yet: it acquires and releases nothing"
+    if node.reconciler.eligibility.is_silent(name):
+        return "the role check gets no answer: nothing is acquired"
     if node.reconciler.eligibility.state(name) is EligibilityState.UNKNOWN:
         return "waiting for the first health check result: nothing is acquired or released"
     if not node.reconciler.cluster_view.ranks.planning():

@@ -251,7 +251,8 @@ class _Run:
             self.done.callback(HookResult(self._reactor.seconds() - self._started))
             return
         killed = self._escalation.verdict is not None or (code is not None and code < 0)
-        self.done.errback(HookFailed(failed(self._call, why, self.output.last), killed=killed))
+        details = failed(self._call, why, self.output.last)
+        self.done.errback(HookFailed(details, killed=killed, exit_status=None if killed else code))
 
     def _log_output(self, log: Callable[..., None], line: str) -> None:
         log("{system}: {event} {datum} output: {line}", **self._names(), line=line)

@@ -24,6 +24,7 @@ from flip.wire.eligibility import (
     ExclusionCause,
     eligibility_state,
     exclusion_cause,
+    is_silent,
     penalties,
     state_without_setting,
 )
@@ -238,6 +239,12 @@ class ClusterView:
         # A peer that does not run the role check yet, or cannot, advertises itself as eligible.
         silent = role_report(record, system).role is ServiceRole.UNKNOWN
         return max(state, EligibilityState.UNKNOWN) if silent else state
+
+    def keeps_unconfirmed(self, system: str) -> bool:
+        """Return whether this node remains the owner while its role check gets no answer (R11)."""
+        record = self._roster[self._roster.me].record
+        excluded = eligibility_state(record, system) is EligibilityState.EXCLUDED
+        return is_silent(record, system) and not excluded
 
     def awaits_restart(self, system: str) -> bool:
         """Return whether a node is ineligible for a system because it hands over for a restart."""

@@ -176,6 +176,10 @@ class Eligibility:
         """Return whether a cause without a subject currently excludes this node from a system."""
         return Exclusion(system, cause) in self.exclusions
 
+    def is_silent(self, system: str) -> bool:
+        """Return whether a system's role check gets no answer."""
+        return ExclusionCause.NO_ANSWER in self._causes(system)
+
     def add(
         self,
         cause: ExclusionCause,

@@ -110,6 +110,8 @@ class SystemPlacement:
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
             self._place_replicated()
+        elif self._cluster_view.keeps_unconfirmed(self._system.name):
+            self._keep()
         elif self.candidates.way is PlacementMode.STAY:
             self._stay()
         else:
@@ -201,6 +203,16 @@ class SystemPlacement:
 
         states = self._cluster_view.eligibility_states(name)
         owners = stay(self._system.data, self._servers, states, claims, self.compute_owners)
+        if owners != self.owners:
+            self._assign(owners)
+
+    def _keep(self) -> None:
+        """Assign this node exactly what it holds, so that it maintains that and gains nothing."""
+        self.stop()
+        self._eligible = None
+        claims = self._resource_table.claims()
+        held = [datum for datum in self._system.data if claims.get(datum) is Phase.HELD]
+        owners = dict.fromkeys(held, self._me)
         if owners != self.owners:
             self._assign(owners)
 

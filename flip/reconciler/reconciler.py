@@ -118,7 +118,13 @@ class Reconciler:
             config, hooks, self.eligibility, self.cluster_view, journal, membership, self._claims_in
         )
         self.roles = Roles(
-            config, self.eligibility, self.cluster_view, journal, membership, self._claims_in
+            config,
+            self.eligibility,
+            self.cluster_view,
+            journal,
+            membership,
+            self._claims_in,
+            isolated=lambda: self.readiness.isolated,
         )
         self._conflict_check = ClaimConflictCheck(
             self.cluster_view, clock, propagation_time(config, listed)
@@ -427,6 +433,7 @@ class Reconciler:
         # A handover that was waiting for an unreachable next owner can proceed.
         for reconciler in self.systems.values():
             reconciler.mark(tuple(reconciler.holdings))
+        self.roles.update()
 
     def _lease_changed(self, system: str, data: Iterable[str]) -> None:
         if not self._timers.stopped and system in self.systems:

@@ -4,6 +4,9 @@ A role check shows that a service considers itself primary, not that it has the 
 several nodes that pass, the one that acquired last has received the clients' writes. Each change
 of owner therefore begins a numbered *term*, and every other node defers to the owner of the latest
 one. A node that has deferred for `OVERLAP` seconds has diverged from it, and is *barred*.
+
+A *silent* check says nothing about the role, so it changes no state. The owner keeps what it holds
+until a peer is promoted, or until it could no longer learn of that.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ STEPPED_DOWN = (ServiceRole.STANDBY, ServiceRole.BARRED)
 
 
 class RoleState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One node's state in one system. A failure of its role check clears all but `term`.
+    """One node's state in one system. A demotion clears all but `term`.
 
     :ivar served: whether it has been the owner.
     :ivar since: when it began to defer to a different primary.
@@ -55,8 +58,12 @@ class RolePeer(NamedTuple):
 class RoleView(NamedTuple):
     """The input: a node's present situation.
 
-    :ivar passes: the state of its role check; None without a result.
+    :ivar passes: the state of its role check; None without an answer.
     :ivar ready: false without quorum, during a sync, and on being voted down.
+    :ivar silent: whether the check has run, and got no answer.
+    :ivar conclusive: whether a check that does not pass proves a standby. Otherwise the service may
+        be a primary that is stopped or starting.
+    :ivar isolated: whether it has been without quorum for longer than a stall or restart explains.
     """
 
     me: str
@@ -65,17 +72,20 @@ class RoleView(NamedTuple):
     holds: bool
     ready: bool
     peers: Mapping[str, RolePeer]
+    silent: bool = False
+    conclusive: bool = True
+    isolated: bool = False
 
 
 def step(state: RoleState, view: RoleView) -> RoleState:
     """Return the state that follows from a situation."""
     state = replace(state, interrupted=view.holds and (state.interrupted or not view.ready))
     term = _latest_term(state, view)
-    if view.passes is False:
+    if _is_demoted(view):
         return RoleState(term)
     appointed = term.appointed and term.owner == view.me
     state = replace(state, term=term, barred=state.barred and not appointed)
-    if state.barred or view.passes is None:
+    if state.barred or not view.passes:
         return state
     other = rival(state, view)
     if other is None and view.holds:
@@ -89,6 +99,18 @@ def step(state: RoleState, view: RoleView) -> RoleState:
     peer = view.peers[other]
     certain = view.ready and (state.served or (peer.responds and peer.role.passes))
     return replace(state, since=since, barred=certain and view.now >= since + OVERLAP)
+
+
+def _is_demoted(view: RoleView) -> bool:
+    """Return whether a node's service has become a standby.
+
+    An inconclusive failure counts only while there is a primary from which it could replicate.
+    """
+    if view.passes is not False:
+        return False
+    serving = (peer for peer in view.peers.values() if peer.holds and peer.responds)
+    has_primary = view.ready and any(peer.role is ServiceRole.PRIMARY for peer in serving)
+    return view.conclusive or has_primary
 
 
 def _latest_term(state: RoleState, view: RoleView) -> Term:
@@ -115,8 +137,8 @@ def next_term(term: Term, owner: str, *, appointed: bool = False) -> Term:
 def rival(state: RoleState, view: RoleView) -> str | None:
     """Return the peer to which a node defers if its own check passes, or None.
 
-    A node that was promoted replaces an absent owner. One that was the owner earlier, and has been
-    primary ever since, lacks that owner's writes; it also gives way to a promoted node.
+    A node that was promoted replaces an owner that is absent or has stepped down. A former owner
+    that has not been demoted lacks that owner's writes, and never replaces it.
     """
     term, peers = state.term, {id: peer for id, peer in view.peers.items() if peer.listed}
     owner = peers.get(term.owner)
@@ -124,25 +146,47 @@ def rival(state: RoleState, view: RoleView) -> str | None:
         stepped_down = owner.role in STEPPED_DOWN and owner.term >= term  # not an older report
         if not stepped_down:
             return term.owner
-    if view.holds or (term.appointed and term.owner == view.me):
-        return None
     stale = state.served and term.owner != view.me
+    replaced_by = term.owner if stale and owner is not None else None
+    if view.holds or (term.appointed and term.owner == view.me):
+        return replaced_by
     for id, peer in peers.items():
         if peer.holds and peer.role not in STEPPED_DOWN:
             return id
         if stale and peer.present and peer.role is ServiceRole.PRIMARY:
             return id
+    return replaced_by
+
+
+def successor(state: RoleState, view: RoleView) -> str | None:
+    """Return the promoted peer to which a silent owner yields, or None.
+
+    A former owner that returns reports itself as primary until it has learned of the latest term.
+    """
+    for id, peer in view.peers.items():
+        promoted = peer.role is ServiceRole.PRIMARY and peer.term >= state.term
+        if promoted and peer.listed and peer.present:
+            return id
     return None
 
 
 def excluded(state: RoleState, view: RoleView) -> bool:
-    """Return whether a node must not serve although its check has not failed."""
-    return state.barred or (view.passes is True and rival(state, view) is not None)
+    """Return whether a node must not serve, for any reason except that it is a standby."""
+    if state.barred:
+        return True
+    if view.silent:
+        replaced = rival(state, view) is not None or successor(state, view) is not None
+        return replaced or view.isolated or not view.holds
+    return view.passes is True and rival(state, view) is not None
 
 
 def role_of(state: RoleState, view: RoleView) -> ServiceRole:
     """Return the role that a node reports."""
-    if state.barred:
+    if view.silent:
+        # Peers of every version replace a present owner only when it reports a standby.
+        yields = state.term.owner == view.me and successor(state, view) is not None
+        return ServiceRole.STANDBY if yields else ServiceRole.UNKNOWN
+    if state.barred and view.passes is not False:
         return ServiceRole.BARRED
     if view.passes is None:
         return ServiceRole.UNKNOWN

@@ -24,7 +24,7 @@ from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.role_states import OVERLAP, RolePeer, RoleState, RoleView
 from flip.timers import Timers
 from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause
+from flip.wire.eligibility import ExclusionCause, is_silent
 from flip.wire.roles import RoleReport, ServiceRole, encode_roles, role_report
 
 RECHECK = 1.0  # seconds between attempts to confirm an overlap that has lasted long enough
@@ -47,6 +47,7 @@ class Roles:
     """This node's role in each system that has a role check.
 
     :param claims: returns this node's present claims in a system.
+    :param isolated: returns `Readiness.isolated`.
     :ivar states: by system.
     """
 
@@ -58,6 +59,7 @@ class Roles:
         journal: Journal,
         membership: ClusterMembership,
         claims: Callable[[str], Mapping[str, Phase]],
+        isolated: Callable[[], bool] = lambda: False,
     ) -> None:
         self._config = config
         self._eligibility = eligibility
@@ -65,6 +67,7 @@ class Roles:
         self._journal = journal
         self._membership = membership
         self._claims = claims
+        self._isolated = isolated
         self._timers = Timers(eligibility.clock)
         self._results: dict[str, bool | None] = {}
         self.states: dict[str, RoleState] = {}
@@ -114,14 +117,12 @@ class Roles:
         state = self._inherited(config.systems)[0][name]
         if state.barred:
             return ExclusionCause.BARRED.message
-        owner, roster = state.term.owner, self._membership.roster
-        absent = owner in config.servers_of(name) and owner in roster and not roster.present(owner)
-        views = map(self._view, self.states)
-        stale = absent and any(role_states.rival(state, view) == owner for view in views)
+        owner = state.term.owner
+        stale = state.served and owner != config.id and owner in config.servers_of(name)
         return ExclusionCause.BARRED.message if stale else None
 
     def checked(self, system: str, passes: bool | None) -> None:
-        """Handle the state of a system's role check; None stands for no result."""
+        """Handle the state of a system's role check; None stands for no answer."""
         self._results[system] = passes
         self.update()
 
@@ -151,9 +152,15 @@ class Roles:
         return role_report(self._membership.roster[id].record, system).role
 
     def alarms(self) -> Iterator[Alarm]:
-        """Yield an alarm for each system with several primaries, or with one that is not served."""
+        """Yield an alarm for each system whose primary is silent, not unique or not served."""
         for name, state in self.states.items():
             view = self._view(name)
+            if silent := self._silent_holders(name, view):
+                text = (
+                    f"{name}: the role check gets no answer on {few(silent)}, which remains the"
+                    " owner until a different node is promoted"
+                )
+                yield Alarm(AlarmCode.PRIMARY_SILENT, text, name, name)
             roles = {id: peer.role for id, peer in view.peers.items() if peer.responds}
             roles[view.me] = role_states.role_of(state, view)
             passing = sorted(id for id, role in roles.items() if role.passes)
@@ -174,13 +181,20 @@ class Roles:
                 )
                 action = f"Demote it, or accept its data with 'flip move {name} {passing[0]}'"
                 yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
-            elif passing and (outdated := self._unchecked_holders(view)):
+            elif passing and not silent and (outdated := self._unchecked_holders(view)):
                 text = (
                     f"{name}: the role check passes on {passing[0]}, but {few(outdated)} serves it"
                     " with an outdated configuration, which has no role check"
                 )
                 action = f"Stop flip on {few(outdated)}, and upgrade or repair it"
                 yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+
+    def _silent_holders(self, name: str, view: RoleView) -> list[str]:
+        holders = [id for id, peer in view.peers.items() if peer.holds]
+        if view.holds:
+            holders.append(view.me)
+        roster = self._membership.roster
+        return sorted(id for id in holders if is_silent(roster[id].record, name))
 
     def _unchecked_holders(self, view: RoleView) -> list[str]:
         peers = view.peers.items()
@@ -201,13 +215,18 @@ class Roles:
                 responds=present and bool(membership.quorum_tracker.reachable.get(id)),
                 holds=present and _holds((member.claims or {}).get(name, {})),
             )
+        passes = self._results.get(name)
+        check = self._config.systems[name].role_check
         return RoleView(
             self._config.id,
             self._eligibility.clock.seconds(),
-            self._results.get(name),
+            passes,
             _holds(self._claims(name)),
             membership.ready and not voted_down,
             peers,
+            silent=passes is None and self._eligibility.is_silent(name),
+            conclusive=check is not None and check.standby is not None,
+            isolated=self._isolated(),
         )
 
     def _advance_all(self, *, voted_down: bool = False) -> dict[str, RoleReport]:
@@ -220,7 +239,7 @@ class Roles:
         state = self.states[name] = role_states.step(before, view)
         if name not in self._config.me.systems:
             return RoleReport(ServiceRole.UNKNOWN, state.term)
-        if state.since is not None and not state.barred:
+        if state.since is not None and view.passes and not state.barred:
             left = state.since + OVERLAP - view.now
             self._timers.start(left if left > 0 else RECHECK, self._overlapped, name)
         if state.barred and not before.barred:
@@ -263,9 +282,11 @@ def _holds(claims: Mapping[str, Phase]) -> bool:
 
 
 def _reason(state: RoleState, view: RoleView) -> str | None:
-    """Return why a node is excluded although its check has not failed, or None."""
+    """Return why a node is `excluded`, or None."""
     if not role_states.excluded(state, view):
         return None
     if state.barred:
         return "it was a second primary for too long; demote it, or choose it with 'flip move'"
-    return f"the role check passes, but {role_states.rival(state, view)} is the primary"
+    if view.silent:
+        return "without an answer, only an owner with quorum and without a successor may serve"
+    return f"the role check passes, but {role_states.rival(state, view)} is the latest primary"

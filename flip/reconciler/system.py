@@ -207,7 +207,8 @@ class SystemReconciler:
         before = self.acting, self.ending, self._releases, self._excluded
         # This node's health must be known, and reflected in the placement.
         known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
-        self.acting = readiness.open and known
+        keeps = self._cluster_view.keeps_unconfirmed(self.system.name)
+        self.acting = readiness.open and (known or keeps)
         self.has_quorum = readiness.has_quorum
         self._excluded = state is EligibilityState.EXCLUDED
         self._releases = self.placement.candidates.releases and not self._excluded

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from twisted.internet import defer
 from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 from twisted.python.failure import Failure
 
 from flip.addresses.detection import vips_of
-from flip.checks.prober import Prober
+from flip.checks.prober import Prober, is_unanswered
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.consensus.active_config import ActiveConfig
@@ -41,7 +41,13 @@ from flip.wire.messages import Unservable
 PROBE_LIMIT = 7.0  # seconds; the whole exchange with the reviewer must end within 10
 NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)
 
-FailedChecks = Mapping[tuple[str, Check], str]  # the reason, by system and check
+
+class _FailedCheck(NamedTuple):
+    reason: str
+    silent: bool = False  # a role check would get no answer
+
+
+FailedChecks = Mapping[tuple[str, Check], _FailedCheck]  # by system and check
 
 
 class Findings(NamedTuple):
@@ -137,14 +143,15 @@ async def _failing_checks(
 
     A pause keeps the present state even of a changed check.
     """
-    failed: dict[tuple[str, Check], str] = {}
+    failed: dict[tuple[str, Check], _FailedCheck] = {}
     probes = []
 
     def note(failure: Failure, key: tuple[str, Check]) -> None:
         if failure.trap(CheckFailed, defer.TimeoutError) is defer.TimeoutError:
-            failed[key] = f"no result within {PROBE_LIMIT:g} s"
+            failed[key] = _FailedCheck(f"no result within {PROBE_LIMIT:g} s", silent=True)
         else:
-            failed[key] = getattr(failure.value, "details", "")
+            error = cast(CheckFailed, failure.value)
+            failed[key] = _FailedCheck(error.details, is_unanswered(key[1], error))
 
     origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
@@ -158,10 +165,10 @@ async def _failing_checks(
                 known = frozen[check]
             if known is not None and known.fit is not None:
                 if not known.fit or known.differs_since is not None:  # or about to fail
-                    failed[name, check] = known.reason
+                    failed[name, check] = _FailedCheck(known.reason, known.silent)
             elif check.kind == "link" and found.links is not None:
                 if (problem := found.links.get(check.target, MISSING)) in (MISSING, DOWN):
-                    failed[name, check] = f"interface {check.target} {problem}"
+                    failed[name, check] = _FailedCheck(f"interface {check.target} {problem}")
             elif prober is not None:
                 probe = maybeDeferred(prober.probe, name, check.name)
                 probe.addTimeout(PROBE_LIMIT, parts.clock)
@@ -266,13 +273,12 @@ class _Forecaster:
             if fault.system == name and fault.excludes:
                 yield ExclusionCause.LINK, fault.reason
         for check in system.checks:
-            why = self._failed.get((name, check))
-            if check.role and why is not None:
-                yield ExclusionCause.STANDBY, f"the {check.title} fails" + (why and f": {why}")
-            elif check.role and (barred := self._reconciler.roles.foresee(self._config, name)):
+            failure = self._failed.get((name, check))
+            if failure is not None and not check.penalty:
+                details = f": {failure.reason}" if failure.reason else ""
+                yield self._cause(name, check, failure), f"the {check.title} fails{details}"
+            if check.role and (barred := self._reconciler.roles.foresee(self._config, name)):
                 yield ExclusionCause.BARRED, barred
-            elif not check.penalty and why is not None:
-                yield ExclusionCause.CHECK, f"the {check.title} fails" + (why and f": {why}")
         for problem in self._missing.get(name, ()):
             yield ExclusionCause.PROGRAM, str(problem)
         if system.fence is not None and (why := self._watchdog_problem(system)):
@@ -284,6 +290,13 @@ class _Forecaster:
         for one, text in self._reconciler.eligibility.exclusions.items():
             if self._lasts(one.cause, one.system, system):
                 yield one.cause, text
+
+    def _cause(self, name: str, check: Check, failure: _FailedCheck) -> ExclusionCause:
+        """Return the effect of a failing check; only a silent owner keeps what it holds (R11)."""
+        if not check.role:
+            return ExclusionCause.CHECK
+        keeps = failure.silent and self._held(name)
+        return ExclusionCause.NO_ANSWER if keeps else ExclusionCause.STANDBY
 
     def _watchdog_problem(self, system: System) -> str | None:
         fencing = None if self._parts.guard is None else self._parts.guard.fencing

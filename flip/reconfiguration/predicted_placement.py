@@ -143,7 +143,8 @@ class _Predictor:
     def _with_roles(self, health: Mapping[str, NodeHealth]) -> dict[str, NodeHealth]:
         """Return the health once every other primary defers to an owner that still passes."""
         excluded = EligibilityState.EXCLUDED
-        passing = (id for id in self._primaries if id in health and health[id].state < excluded)
+        unknown = EligibilityState.UNKNOWN
+        passing = (id for id in self._primaries if id in health and health[id].state < unknown)
         owner = next(passing, None)
         return {
             id: one if owner in (None, id) else one._replace(state=excluded)

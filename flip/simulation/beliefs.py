@@ -16,6 +16,7 @@ from flip.simulation.placement import Point
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ROLE_CAUSES, EligibilityState, ExclusionCause, eligibility_state
 from flip.wire.messages import Record
+from flip.wire.roles import RoleReport, role_report
 
 
 class Beliefs:
@@ -133,6 +134,23 @@ class Beliefs:
     def defers_to_primary(self, system: str) -> bool:
         """Return whether the node excludes itself, because a different one is or was primary."""
         return self._parts.reconciler.eligibility.has(ExclusionCause.BARRED, system)
+
+    def holds(self, system: str) -> bool:
+        """Return whether the node holds a part of a system now; its published claims may lag."""
+        return Phase.HELD in self._parts.reconciler.claims().get(system, {}).values()
+
+    def is_silent(self, system: str) -> bool:
+        """Return whether the node's role check gets no answer."""
+        return self._parts.reconciler.eligibility.is_silent(system)
+
+    def is_excluded_by_role(self, system: str) -> bool:
+        """Return whether the node must not serve because of its role, or that of a peer."""
+        exclusions = self._parts.reconciler.eligibility.exclusions
+        return any(name == system and cause in ROLE_CAUSES for name, cause, _ in exclusions)
+
+    def role_report(self, member: str, system: str) -> RoleReport:
+        """Return what a peer, or the node itself, has last reported about its role."""
+        return role_report(self._parts.membership.roster[member].record, system)
 
     def next_owner(self, point: Point) -> str | None:
         """Return the node that the placement selects for a data point."""

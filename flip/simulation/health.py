@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from flip.checks.link import LinkProbe
 from flip.config import Check, Config
 from flip.config.values import VERIFY_NAME
-from flip.errors import CheckFailed
+from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
@@ -86,11 +86,35 @@ def role_passes(machine: Machine, system: str) -> bool | None:
     return None if affects(machine.check_faults.flaps, system, check) else True
 
 
+def role_may_deny(machine: Machine, system: str) -> bool:
+    """Return whether a machine's role check can give a result that counts as a standby."""
+    check = machine.config.systems[system].role_check
+    faults = machine.check_faults
+    if check is None or affects(faults.hangs, system, check):
+        return False
+    if check.standby is None:
+        return not role_passes(machine, system)
+    return not is_primary(machine, system) and not affects(faults.fails, system, check)
+
+
+def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
+    faults = machine.check_faults
+    refuses = affects(faults.fails | faults.flaps, system, check)
+    return affects(faults.hangs, system, check) or (refuses and check.standby is not None)
+
+
 def misjudged_role(machine: Machine, system: str) -> str | None:
     """Describe how the advertised role contradicts the truth, or return None."""
-    if machine.node is None or machine.config.systems[system].role_check is None:
+    check = machine.config.systems[system].role_check
+    if machine.node is None or check is None:
         return None
     role, passes = role_report(machine.beliefs.record, system).role, role_passes(machine, system)
+    if machine.beliefs.is_silent(system):
+        # A flapping check may never pass `rise` times in a row.
+        justified = passes is None or _role_may_be_silent(machine, system, check)
+        return None if justified else f"{machine.id} ignores an answer about its role for {system}"
+    if passes is False and not role_may_deny(machine, system):
+        return f"{machine.id} gets no answer about its role for {system}, but reports {role.name}"
     if role is not ServiceRole.UNKNOWN and passes in (None, role.passes):
         return None
     return f"{machine.id} is {'primary' if passes else 'a standby'} for {system}, not {role.name}"
@@ -147,10 +171,14 @@ class SimulatedProber:
         fails = affects(check_faults.fails, system, check) or (
             affects(check_faults.flaps, system, check) and rng.random() < FLAPS
         )
-        fails = fails or (check.role and not is_primary(machine, system, self._config))
+        error = CheckFailed
+        if not fails and check.role and not is_primary(machine, system, self._config):
+            fails = True
+            error = CheckFailed if check.standby is None else StandbyAnswer
         takes = CHECK_TIME.draw(rng)
         if affects(check_faults.hangs, system, check) or takes > check.timeout:
             takes, fails = check.timeout, True
+            error = NoAnswer
         if name == VERIFY_NAME:
             fails = not all(map(machine.service_works, _held(machine, system)))
         done: Deferred[None] = Deferred()
@@ -159,7 +187,7 @@ class SimulatedProber:
             if done.called:
                 return  # cancelled
             if fails:
-                done.errback(CheckFailed(f"({system}: simulated failure)"))
+                done.errback(error(f"({system}: simulated failure)"))
             else:
                 done.callback(None)
 

@@ -30,7 +30,7 @@ class EligibilityState(enum.IntEnum):
     DRAINED = 2  # able to serve, but drained by an operator
     FAILING = 3  # unable to serve for a reason other than its health
     UNFIT = 4  # unhealthy: a health check fails, or a link is down
-    UNKNOWN = 5  # the first health check has not finished
+    UNKNOWN = 5  # the first health check has not finished, or the role check gets no answer
     EXCLUDED = 6  # never a candidate, not even as the last resort; an owner releases at once
 
 
@@ -88,6 +88,7 @@ class ExclusionCause(enum.IntEnum):
     STANDBY = 17, _State.EXCLUDED, "role", "not the primary"
     BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a different node is primary"
     UNITS = 19, _State.EXCLUDED, "unfit", "a unit is missing or not permitted"
+    NO_ANSWER = 20, _State.UNKNOWN, "role", "the role check gets no answer"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message` for a system with these `System.started_parts`."""
@@ -150,6 +151,11 @@ def is_excluded_by_setting(record: Record | None, system: str) -> bool:
     return record is not None and exclusion_cause(record, system) is ExclusionCause.SETTING
 
 
+def is_silent(record: Record | None, system: str) -> bool:
+    """Return whether a member reports that its role check gets no answer."""
+    return record is not None and exclusion_cause(record, system) is ExclusionCause.NO_ANSWER
+
+
 def displayed_state(record: Record | None, system: str) -> EligibilityState:
     """Return the state that operators are shown; see `ExclusionCause.advertised`."""
     return (
@@ -176,7 +182,8 @@ def displayed_standing(record: Record | None, system: str) -> str:
 
 def refined(name: str, record: Record | None, system: str) -> str:
     """Return a `state_name`, distinguishing a bar from the overlap that precedes it."""
-    overlaps = name == "barred" and role_report(record, system).role is not ServiceRole.BARRED
+    role = role_report(record, system).role
+    overlaps = name == "barred" and role in (ServiceRole.PRIMARY, ServiceRole.STALE)
     return "second" if overlaps else name
 
 

@@ -14,10 +14,10 @@ from flip.wire.messages import Incarnation, Name, Record
 class ServiceRole(enum.IntEnum):
     """A member's role in a system. The values are part of the wire format."""
 
-    UNKNOWN = 0  # the role check has no result yet, or the member does not run the system
+    UNKNOWN = 0  # the role check has no answer, or the member does not run the system
     STANDBY = 1
     PRIMARY = 2
-    STALE = 3  # the check has passed ever since the member was the owner, which it no longer is
+    STALE = 3  # the check passes on a former owner that has not been demoted
     BARRED = 4  # the check has passed beside the owner's for too long
 
     @property

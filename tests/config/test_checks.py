@@ -262,6 +262,33 @@ class RoleTests(ConfigurationCase):
             self.configure(*checks, type=type)
             assert_that(self.problems(), contains_exactly(starts_with(PLACE + problem)))
 
+    def test_standby_is_recommended(self):
+        for more, warns in (({}, True), ({"standby": 10}, False)):
+            self.configure({"run": "primary", **more})
+            warned = any('set "standby"' in str(warning) for warning in self.load().warnings)
+            assert_that(warned, equal_to(warns))
+
+    def test_standby_that_cannot_identify_a_standby_is_rejected(self):
+        run = {"run": "primary"}
+        tcp = {"tcp": "a:1", "expect": "primary"}
+        http = {"http": "http://a/"}
+        for check, answers, problem in (
+            (run, [True, None, 1.5, [1]], "expected a status, or a string"),
+            (run, [0, 127, "10"], "expected the program's exit status"),
+            (run | {"role": False}, [10], "allowed only in a check with"),
+            (tcp, [1], "expected a string that only a standby sends"),
+            (tcp, ["not primary", "prim"], 'this string and "expect" must not contain'),
+            (tcp | {"expect": ""}, ["replica"], 'requires "expect"'),
+            (http, [""], "an empty string"),
+            (http, ["503"], "a string is searched for in the body"),
+            (http, [200], "status 200 already means primary"),
+            (http, [99, 600], "expected an HTTP status"),
+        ):
+            for answer in answers:
+                self.configure(check | {"standby": answer})
+                expected = starts_with(f"{PLACE}[0].standby: {problem}")
+                assert_that(self.problems(), contains_exactly(expected))
+
     def test_failback_is_only_a_warning(self):
         self.configure({"run": "primary"}, failback="manual")
         assert_that(map(str, self.load().warnings), has_item(contains_string("has no effect")))

@@ -231,7 +231,16 @@ def parameters(draft, section):
 def role(draft, check):
     draft.system["type"] = "failover"
     check.pop("penalty", None)
+    check.pop("standby", None)
     return not check.get("role")
+
+
+def standby(draft, check):
+    draft.system["type"] = "failover"
+    check.pop("penalty", None)
+    answer = probe("http", "http://127.0.0.1/", 503, "replica")(draft, check)
+    check["role"] = True
+    return answer
 
 
 def programs(name):
@@ -325,6 +334,7 @@ GENERATORS = {
         "link": probe("link", "eth0"),
         "penalty": one_of(5, 20),
         "role": role,
+        "standby": standby,
         "user": probe("run", "healthy", "root"),
         "expect": probe("tcp", "127.0.0.1:80", "", "PONG"),
         "send": probe("tcp", "127.0.0.1:80", "PING\r\n"),

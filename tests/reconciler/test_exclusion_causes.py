@@ -50,6 +50,7 @@ EXPECTED = {
     "STANDBY": (17, "EXCLUDED", "role", "not the primary"),
     "BARRED": (18, "EXCLUDED", "role", "the role check passes, but a different node is primary"),
     "UNITS": (19, "EXCLUDED", "unfit", "a unit is missing or not permitted"),
+    "NO_ANSWER": (20, "UNKNOWN", "role", "the role check gets no answer"),
 }
 
 

@@ -183,3 +183,39 @@ class RaceTests(SynchronousTestCase):
     def test_merged_systems_keep_any_bar_and_the_latest_term(self):
         state = inherit([RoleState(barred=True), RoleState(self.LATER)])
         assert_that(state, equal_to(RoleState(self.LATER, barred=True)))
+
+
+class SilenceTests(SynchronousTestCase):
+    OWNER = RoleState(Term(2, owner="a"), served=True)
+    REPLACED = RoleState(Term(3, owner="b"), served=True)
+
+    def test_silent_owner_yields_only_to_a_present_server_that_was_promoted(self):
+        promoted = RolePeer(PRIMARY, self.OWNER.term)
+        for peer, expected in (
+            (promoted, (True, STANDBY)),
+            (promoted._replace(role=STALE), (False, UNKNOWN)),
+            (promoted._replace(role=BARRED), (False, UNKNOWN)),
+            (promoted._replace(term=Term(1, owner="b")), (False, UNKNOWN)),
+            (promoted._replace(present=False), (False, UNKNOWN)),
+            (promoted._replace(listed=False), (False, UNKNOWN)),
+        ):
+            now = view(holds=True, passes=None, b=peer)._replace(silent=True)
+            assert_that(step(self.OWNER, now), equal_to(self.OWNER))
+            assert_that((excluded(self.OWNER, now), role_of(self.OWNER, now)), equal_to(expected))
+
+    def test_silent_holder_releases_on_learning_that_it_was_replaced(self):
+        for role in (UNKNOWN, STANDBY):
+            now = view(holds=True, passes=None, b=RolePeer(role, self.REPLACED.term))
+            assert_that(excluded(self.REPLACED, now._replace(silent=True)))
+
+    def test_inconclusive_failure_clears_staleness_only_beside_a_serving_primary(self):
+        serving = RolePeer(PRIMARY, self.REPLACED.term, holds=True)
+        for peer, ready, stays_stale in (
+            (serving, True, False),
+            (serving, False, True),
+            (serving._replace(holds=False), True, True),
+            (serving._replace(responds=False), True, True),
+            (serving._replace(role=UNKNOWN), True, True),
+        ):
+            now = view(passes=False, ready=ready, b=peer)._replace(conclusive=False)
+            assert_that(step(self.REPLACED, now).served, equal_to(stays_stale), str(peer))

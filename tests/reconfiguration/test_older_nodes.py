@@ -69,6 +69,21 @@ class OlderNodeTests(ReconfigurationCase):
         error = self.refused(self.apply, with_system(self.file, verify=VERIFY))
         assert_that(error, contains_string("version on n2"))
 
+    def test_standby_setting_is_refused_while_a_member_of_the_last_release_runs_or_is_down(self):
+        self.running()
+        self.patch(service, "ROLE_ANSWERS", 0)
+        self.restart("n2")
+        self.world.run(5)
+        check = {"http": "http://127.0.0.1/", "role": True, "standby": 503}
+        changed = with_system(self.file, type="failover", check=check)
+        refusal = string_contains_in_order("check.standby", "n2", phrases.UNSUPPORTED)
+        assert_that(self.refused(self.apply, changed, force=True), refusal)
+        self.world["n2"].reboot()
+        self.world.run(5)
+        assert_that(self.refused(self.apply, changed, force=True), refusal)
+        verified = with_system(self.file, verify=VERIFY)
+        assert_that(self.apply(verified)["outcome"], equal_to("decided"))
+
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))
 

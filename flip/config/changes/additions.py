@@ -1,13 +1,13 @@
 """Finds the cluster-wide settings in a file that nodes of an earlier release do not support.
 
-The names below are those that each earlier release accepts, so a setting that is added later
-needs no entry here. A new form of an existing setting does.
+Each generation lists what its releases accept, and that list never changes once it is released. A
+new setting, or a new form of an existing one, belongs to a generation that no release advertises.
 """
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
 from flip.config.locations import JsonPath, place
@@ -28,6 +28,10 @@ ADDRESSES = {
     "interface", "prefix", "label", "kernel_lease", "wait_for_lease", "shared_lease", "announce",
     "on_conflict", "reset_connections", "routes", "rules",
 }  # fmt: skip
+NOTIFY_ENTRY = frozenset({
+    "name", "type", "priority", "servers", "notify_master", "notify_backup", "notify_fault",
+    "notify_stop", "notify",
+})  # fmt: skip
 
 
 class Generation(enum.IntEnum):
@@ -36,6 +40,7 @@ class Generation(enum.IntEnum):
     FIRST = 0
     RESTARTS = 1
     SERVICES = 2
+    ROLE_ANSWERS = 3
 
 
 class Form(enum.Flag):
@@ -46,6 +51,9 @@ class Form(enum.Flag):
     PER_SERVER_CONFIG = enum.auto()
     OMITTED_INTERFACE = enum.auto()
     ROUTE_EXTENSIONS = enum.auto()
+    VERIFY_CHECKS = enum.auto()
+    HOOKS_BESIDE_PROVIDER = enum.auto()
+    NO_LABEL = enum.auto()
 
 
 class AcceptedSettings(NamedTuple):
@@ -56,22 +64,37 @@ class AcceptedSettings(NamedTuple):
     check: set[str]
     addresses: set[str]
     forms: Form
+    notify_entry: Set[str] = NOTIFY_ENTRY
 
+
+_FIRST = AcceptedSettings(SERVER, SYSTEM, CHECK, ADDRESSES, Form(0))
+_RESTARTS = AcceptedSettings(
+    server=SERVER | {"config", "system_config"},
+    system=SYSTEM | {"order", "on_acquire", "on_release", "keepalived_notify"},
+    check=CHECK | {"name", "link", "penalty", "host", "server_name", "ca_file", "verify"},
+    addresses=ADDRESSES | {"virtual_mac"},
+    forms=Form.ARGUMENT_LISTS
+    | Form.CHECK_LISTS
+    | Form.PER_SERVER_CONFIG
+    | Form.OMITTED_INTERFACE
+    | Form.ROUTE_EXTENSIONS,
+)
+_SERVICES = AcceptedSettings(
+    server=_RESTARTS.server,
+    system=_RESTARTS.system | {"units", "fence"},
+    check=_RESTARTS.check | {"user", "role", "rise_after", "fall_after", "rise_on_start"},
+    addresses=_RESTARTS.addresses | {"peer_probes", "unwatched_links"},
+    forms=_RESTARTS.forms | Form.VERIFY_CHECKS | Form.HOOKS_BESIDE_PROVIDER | Form.NO_LABEL,
+    notify_entry=NOTIFY_ENTRY | {"user"},
+)
+# What the latest generation accepts. When it is released, it moves into `RELEASES`.
+CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby"})
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {
-    Generation.RESTARTS: AcceptedSettings(
-        server=SERVER | {"config", "system_config"},
-        system=SYSTEM | {"order", "on_acquire", "on_release", "keepalived_notify"},
-        check=CHECK | {"name", "link", "penalty", "host", "server_name", "ca_file", "verify"},
-        addresses=ADDRESSES | {"virtual_mac"},
-        forms=Form.ARGUMENT_LISTS
-        | Form.CHECK_LISTS
-        | Form.PER_SERVER_CONFIG
-        | Form.OMITTED_INTERFACE
-        | Form.ROUTE_EXTENSIONS,
-    ),
-    Generation.FIRST: AcceptedSettings(SERVER, SYSTEM, CHECK, ADDRESSES, Form(0)),
+    Generation.SERVICES: _SERVICES,  # f0a11edb
+    Generation.RESTARTS: _RESTARTS,  # 7c2254b
+    Generation.FIRST: _FIRST,
 }
 
 
@@ -125,14 +148,21 @@ def _unsupported(parts: PartialDocument, release: AcceptedSettings) -> Iterator[
             if isinstance(written, dict):
                 yield from _unknown((*path, "data", at), written, POINT)
         for at, entry in enumerate(system.get("keepalived_notify", ())):
-            if "user" in entry:
-                yield Addition((*path, "keepalived_notify", at, "user"))
+            yield from _unknown((*path, "keepalived_notify", at), entry, release.notify_entry)
         if isinstance(system.get("verify"), dict):
-            yield Addition((*path, "verify"), "a check here")
-        if "provider" in system:
+            yield from _verify_check((*path, "verify"), system["verify"], release)
+        if "provider" in system and Form.HOOKS_BESIDE_PROVIDER not in release.forms:
             beside = (one for one in ("alive", "down", "verify") if one in system)
             yield from (Addition((*path, one), "this setting beside a provider") for one in beside)
+        if "provider" in system:
             yield from _addresses(parts, name, release)
+
+
+def _verify_check(path: JsonPath, given: Section, release: AcceptedSettings) -> Iterator[Addition]:
+    if Form.VERIFY_CHECKS in release.forms:
+        yield from _checks(path, given, release)
+    else:
+        yield Addition(path, "a check here")
 
 
 def _checks(
@@ -152,11 +182,11 @@ def _checks(
 def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> Iterator[Addition]:
     path: JsonPath = ("cluster", "system", name)
     system, config = parts.systems[name], per_server.merged(parts, name)
-    yield from _unknown_parameters(config, release.addresses)
+    yield from _unknown_parameters(config, release)
     if Form.PER_SERVER_CONFIG in release.forms:
         for id in (id for id, one in parts.servers.items() if name in listed(one)):
-            yield from _unknown_parameters(per_server.merged(parts, name, id), release.addresses)
-    yield from _own_parameters(path, system, release.addresses)
+            yield from _unknown_parameters(per_server.merged(parts, name, id), release)
+    yield from _own_parameters(path, system, release)
     if Form.OMITTED_INTERFACE not in release.forms:
         for written in system["data"]:
             own = written.get("config", {}) if isinstance(written, dict) else {}
@@ -167,24 +197,28 @@ def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> 
             yield Addition((*config.places[setting], at), f'"{words}" here')
 
 
-def _unknown_parameters(config: per_server.MergedConfig, known: set[str]) -> Iterator[Addition]:
+def _unknown_parameters(
+    config: per_server.MergedConfig, release: AcceptedSettings
+) -> Iterator[Addition]:
     # An older node would silently ignore these in `cluster.config`.
     for setting in CONFIG:
-        if setting.name in config.values and setting.name not in known:
+        if setting.name in config.values and setting.name not in release.addresses:
             yield Addition(config.places[setting.name])
-    if config.values.get("label") is False:
+    if config.values.get("label") is False and Form.NO_LABEL not in release.forms:
         yield Addition(config.places["label"], "the value false")
 
 
-def _own_parameters(path: JsonPath, system: Section, known: set[str]) -> Iterator[Addition]:
+def _own_parameters(
+    path: JsonPath, system: Section, release: AcceptedSettings
+) -> Iterator[Addition]:
     for at, written in enumerate(system["data"]):
         own = written.get("config", {}) if isinstance(written, dict) else {}
-        yield from _unknown((*path, "data", at, "config"), own, known)
-        if own.get("label") is False:
+        yield from _unknown((*path, "data", at, "config"), own, release.addresses)
+        if own.get("label") is False and Form.NO_LABEL not in release.forms:
             yield Addition((*path, "data", at, "config", "label"), "the value false")
 
 
-def _unknown(path: JsonPath, section: Mapping[str, object], known: set[str]) -> Iterator[Addition]:
+def _unknown(path: JsonPath, section: Mapping[str, object], known: Set[str]) -> Iterator[Addition]:
     return (Addition((*path, name)) for name in section if name not in known)
 
 

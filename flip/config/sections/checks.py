@@ -24,6 +24,7 @@ from flip.config.declarations import (
     whole,
 )
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
+from flip.config.sections import standby
 from flip.config.sections.address_settings import INTERFACE
 from flip.config.sections.units import CHECK_INTERVAL, has_service
 from flip.config.validation.partial import PartialDocument, Section
@@ -122,6 +123,18 @@ CHECK = (
         False,
         "Makes a `failover` system [follow the primary](../guides/primary.md), where this check"
         " passes.",
+    ),
+    Setting(
+        "standby",
+        {
+            "anyOf": [{"type": "integer"}, TEXT],
+            "description": f"a status, or {TEXT['description']}",
+        },
+        None,
+        "How a role check's service says that it is a standby: a `run` exit status, an `http`"
+        " status, or a string in the `tcp` response or `http` body. Any other failure is then"
+        " [no answer](../guides/primary.md#three-results).",
+        "any failure except a timeout",
     ),
     Setting(
         "expect",
@@ -300,6 +313,7 @@ def _check(given: Section) -> Check:
         fall_after=value("fall_after") / 1000,
         rise_on_start=value("rise_on_start"),
         user=given.get("user"),
+        standby=standby.parse(given),
     )
 
 
@@ -415,6 +429,8 @@ def _faults(
     if len(kinds) == 1:
         yield from _answer(path, given, kinds[0])
         yield from _inapplicable(path, given, kinds[0])
+        if problem := standby.problem(given, kinds[0], WELL):
+            yield ValidationIssue((*path, "standby"), problem)
     if "tcp" in given and not 1 <= host_and_port(given["tcp"])[1] <= PORTS:
         message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
         yield ValidationIssue((*path, "tcp"), message)

@@ -271,8 +271,15 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a failback policy in a system that follows a primary."""
+    """Warn of a role check without `standby`, and of a failback policy beside a role check."""
     for name, system in config.systems.items():
+        if system.role_check and system.role_check.standby is None:
+            message = (
+                f"the {system.role_check.title} cannot tell a standby from a primary that is full,"
+                ' starting or refusing the login, which then loses its resources; set "standby" to'
+                " a standby's answer, as in the manual's guide 'Follow a primary'"
+            )
+            yield ValidationIssue(("cluster", "system", name, "check"), message)
         if system.role_check and system.failback:
             message = "has no effect, because the role check decides the owner; remove it"
             yield ValidationIssue(("cluster", "system", name, "failback"), message)

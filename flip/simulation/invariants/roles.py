@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from flip.config import System
 from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.reconciler.role_states import OVERLAP
-from flip.simulation.health import role_passes
+from flip.simulation.health import role_may_deny, role_passes
 from flip.simulation.invariants.eligibility import begins, diagnosis_bound
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.roles import role_report
+from flip.wire.eligibility import EligibilityState
+from flip.wire.roles import ServiceRole, role_report
+
+STORED = 1.0  # seconds within which a node makes a term durable
 
 
 @dataclass
@@ -28,6 +32,10 @@ class _History:
     :ivar settled: whether a quorum has had time to learn of `owner`, and no primary has missed it.
     :ivar overlaps: since when each has been able to reach `owner`, and has certainly passed.
     :ivar appointed: the machines that an operator has named since the last acquisition.
+    :ivar denied: when each role check could last give a result that counts as a standby.
+    :ivar known: since when a majority has reported each serving machine as the latest owner.
+    :ivar served: the machines that were `known` for long enough, and were not demoted since.
+    :ivar replaced: those of `served` after which a different machine has served.
     """
 
     settings: System
@@ -38,6 +46,16 @@ class _History:
     overlaps: dict[str, float] = field(default_factory=dict)
     barred: set[str] = field(default_factory=set)
     appointed: set[str] = field(default_factory=set)
+    denied: dict[str, float] = field(default_factory=dict)
+    known: dict[str, float] = field(default_factory=dict)
+    served: set[str] = field(default_factory=set)
+    replaced: set[str] = field(default_factory=set)
+
+    def forgive(self, id: str) -> None:
+        """Forget that a machine's data may be stale."""
+        self.barred.discard(id)
+        self.served.discard(id)
+        self.replaced.discard(id)
 
     def replace_owner(self, owner: str | None, now: float) -> None:
         self.owner, self.since, self.settled = owner, now, False
@@ -45,16 +63,19 @@ class _History:
 
 
 class FollowsPrimary(Invariant):
-    """Only the rightful primary acquires.
+    """Only the rightful primary acquires, and silence takes nothing from it.
 
     - A node acquires only while its role check passes, or has passed within the time that it needs
       to notice a failure.
+    - An owner with quorum gives up its role only after an answer, or for a later owner or a primary
+      that is neither replaced nor barred.
     - No node acquires while it sees the last owner as present, if that owner's check has passed
       ever since. Nor does that owner yield to a primary that has returned.
     - A node whose check has passed beside the owner's for `OVERLAP`, while they reached each other,
-      acquires nothing until its check fails.
+      acquires nothing until it is demoted.
+    - Nor does a former owner, once a majority has known of its successor.
 
-    An operator's choice, the loss of a disk and a change of the check on any node end the last two.
+    An operator's choice, a lost disk and a change of the check on any node end the last three.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -79,7 +100,7 @@ class FollowsPrimary(Invariant):
         for name, history in self._histories.items() if change.member == machine.id else ():
             term = role_report(change.record, name).term
             if term.appointed and term != role_report(change.record_before, name).term:
-                history.barred.discard(term.owner)
+                history.forgive(term.owner)
                 history.appointed.add(term.owner)
                 history.replace_owner(None, self.world.now)
 
@@ -108,8 +129,9 @@ class FollowsPrimary(Invariant):
             history = before.get(name)
             if history is None or history.settings.role_check != system.role_check:
                 history = _History(system, dict.fromkeys(self.world.machines, self.world.now))
+                history.denied = dict(history.passed)
             elif disks_lost != self._disks_lost:
-                history = _History(system, history.passed)
+                history = _History(system, history.passed, denied=history.denied)
             self._histories[name] = history
             self._follow(history)
         self._disks_lost = disks_lost
@@ -126,7 +148,8 @@ class FollowsPrimary(Invariant):
         results = {one.id: role_passes(one, name) for one in self._servers(history)}
         history.passed |= {id: now for id, passes in results.items() if passes is not False}
         passing = {id for id, passes in results.items() if passes}
-        history.barred &= passing
+        self._follow_replacements(history)
+        self._follow_demotions(history, results.keys())
         listing = (one for one in self.truth.running() if name in one.config.me.systems)
         if history.owner not in passing or any(one.id not in results for one in listing):
             history.replace_owner(None, now)
@@ -142,6 +165,78 @@ class FollowsPrimary(Invariant):
             settled = self._notice_time(history, self.world[id]) + self.truth.settling
             if now - history.overlaps.get(id, now) > OVERLAP * 1.1 + settled:  # clocks drift
                 history.barred.add(id)
+
+    def _follow_replacements(self, history: _History) -> None:
+        now = self.world.now
+        name = history.settings.name
+        witnesses = [machine for machine in self.truth.running() if machine.disk.writable]
+        owners = {
+            machine.id: machine.beliefs.role_report(machine.id, name).term.owner
+            for machine in witnesses
+        }
+        votes = Counter(owners.values())
+        history.known = {
+            id: history.known.get(id, now)
+            for id, owner in owners.items()
+            if id == owner
+            and 2 * votes[id] > len(self.world.machines)
+            and self.world[id].held(name)
+        }
+        slowness = max(machine.slowness for machine in self.world.machines.values())
+        for id, since in history.known.items():
+            if now - since > STORED + CALLS * slowness:
+                history.replaced = history.served - {id}
+                history.served.add(id)
+
+    def _follow_demotions(self, history: _History, servers: Collection[str]) -> None:
+        name = history.settings.name
+        check = history.settings.role_check
+        assert check is not None
+        for id, machine in self.world.machines.items():
+            if id not in servers:
+                history.denied[id] = self.world.now
+                if id in history.served or id in history.known:
+                    history.replaced.clear()  # it may have been their successor
+                history.forgive(id)
+                continue
+            if role_may_deny(machine, name):
+                history.denied[id] = self.world.now
+            if machine.node is None:
+                continue
+            conclusive = check.standby is not None or any(_primaries_known_to(machine, name))
+            if conclusive and self._may_be_standby(history, machine):
+                history.forgive(id)
+
+    def _may_be_standby(self, history: _History, machine: Machine) -> bool:
+        """Return whether a node can still be acting on a result that counts as a standby."""
+        if machine.id not in history.denied:
+            return False
+        denied = history.denied[machine.id]
+        notice_time = self._notice_time(history, machine)
+        if not machine.running and self.world.now - denied < notice_time:
+            history.denied[machine.id] = self.world.now  # a frozen node gets no newer result
+        return self.world.now - denied < notice_time
+
+    def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
+        """Check an owner that gives up its role."""
+        if state is EligibilityState.EXCLUDED and system in self._histories:
+            self._check_abdication(self._histories[system], machine)
+
+    def _check_abdication(self, history: _History, machine: Machine) -> None:
+        name = history.settings.name
+        if machine.node is None or machine not in self._servers(history):
+            return
+        beliefs = machine.beliefs
+        if not (beliefs.holds(name) and beliefs.has_quorum and beliefs.is_excluded_by_role(name)):
+            return
+        self._follow(history)
+        own = beliefs.role_report(machine.id, name).term
+        if own.owner != machine.id or self._may_be_standby(history, machine):
+            return
+        if any(beliefs.role_report(id, name).term > own for id in beliefs.peers):
+            return
+        if not set(_primaries_known_to(machine, name)) - history.replaced - history.barred:
+            raise self.violated(f"{machine.id} gives up {name} without an answer or a successor")
 
     def _in_touch(self, id: str, owner: str) -> bool:
         one, two = self.world[id], self.world[owner]
@@ -183,5 +278,23 @@ class FollowsPrimary(Invariant):
             raise self.violated(f"{id} acquires {datum}, although it is not primary")
         if id in history.barred:
             raise self.violated(f"{id} acquires {datum}, although it is barred")
+        if id in history.replaced and _needs_majority(machine):
+            raise self.violated(f"{id} acquires {datum}, although it was replaced")
         if owner is not None and owner != id and history.settled and machine.state(owner).present:
             raise self.violated(f"{id} takes {datum} from {owner}, which is still primary")
+
+
+def _primaries_known_to(machine: Machine, system: str) -> Iterator[str]:
+    """Yield the present peers that have told a node that they are primary."""
+    beliefs = machine.beliefs
+    for id in beliefs.peers:
+        role = beliefs.role_report(id, system).role
+        if role is ServiceRole.PRIMARY and beliefs.state(id).present:
+            yield id
+
+
+def _needs_majority(machine: Machine) -> bool:
+    """Return whether a node acts only after hearing a majority, and so learns of every term."""
+    config = machine.config
+    has_tiebreaker = config.witness is not None or bool(machine.beliefs.confirmed_down)
+    return 2 * config.quorum > len(config.servers) and not has_tiebreaker

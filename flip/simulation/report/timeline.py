@@ -86,7 +86,7 @@ ELIGIBILITY = {
     EligibilityState.FAILING: Verb("cannot serve {what}", "cannot serve {what}", Tone.BAD),
     EligibilityState.UNFIT: Verb("is unhealthy for {what}", "are unhealthy for {what}", Tone.BAD),
     EligibilityState.UNKNOWN: Verb(
-        "awaits the first health check of {what}", "await the first health check of {what}"
+        "awaits a check result for {what}", "await a check result for {what}"
     ),
     EligibilityState.EXCLUDED: Verb("is no candidate for {what}", "are no candidates for {what}"),
 }

@@ -1,0 +1,164 @@
+"""Role checks that get no answer (R11), in whole clusters on virtual time."""
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item
+
+from flip.reconciler import role_states
+from flip.simulation.world import Violation
+from tests.cluster.test_roles import LIVE, QUIET, ROLE, RoleCase, describe
+from tests.laws.changes import apply
+
+THREE_RESULTS = [ROLE | {"expect": "master", "standby": "slave"}, LIVE]
+TWO_RESULTS = [ROLE, LIVE]
+
+
+class SilenceCase(RoleCase):
+    def begin(self, **settings):
+        super().begin(**{"check": THREE_RESULTS, **settings})
+
+    def answer_again(self, id):
+        self.world.fault(f"{id} answers")
+        self.world[id].check_faults.hangs.clear()
+        self.world[id].check_faults.fails.clear()
+        self.world.run(QUIET)
+
+    def boot_slowly(self, id, fault="fail-check"):
+        self.do(f"{fault} {id}", seconds=0)
+        self.boot(id)
+        self.answer_again(id)
+
+    def expect_violation(self, message, action, *args):
+        error = self.assertRaises(Violation, action, *args)
+        self.flushLoggedErrors(Violation)
+        assert_that(str(error), contains_string(message))
+
+
+class SilentOwnerTests(SilenceCase):
+    def test_owner_keeps_the_vip_and_all_nodes_raise_an_alarm(self):
+        for settings, fault in (
+            ({}, "fail-check n0"),
+            ({"exclusive": True}, "hang-check n0"),
+            ({"check": TWO_RESULTS}, "hang-check n0"),
+        ):
+            self.begin(**settings)
+            began = self.world.now
+            self.do(fault, seconds=2 * QUIET)
+            for id in self.world.machines:
+                assert_that(self.problems(id), has_entries({"primary-silent": "critical"}))
+            self.answer_again("n0")
+            assert_that(self.hooks_since(began), empty())
+            assert_that(self.problems("n0") | self.problems("n2"), empty())
+
+    def test_owner_yields_within_one_check_of_a_promotion_and_remembers_that_it_served(self):
+        self.begin()
+        self.do("hang-check n0")
+        self.do("promote n1", seconds=ROLE["interval"] / 1000 + 0.5)
+        self.expect_owners("n1")
+        self.world.run(QUIET)
+        self.do("reboot n1")
+        self.answer_again("n0")
+        self.expect_owners()
+
+    def test_owner_releases_without_quorum_and_acquires_only_after_an_answer(self):
+        self.begin()
+        self.do("hang-check n0", "cut n0/n1,n2")
+        self.expect_owners()
+        self.world.heal()
+        self.do("hang-check n0")
+        self.expect_owners()
+        self.answer_again("n0")
+        self.expect_owners("n0")
+
+    def test_owner_keeps_the_vip_through_a_restart(self):
+        self.begin()
+        self.do("hang-check n0")
+        began = self.world.now
+        self.do("upgrade n0", seconds=2 * QUIET)
+        assert_that(self.hooks_since(began) & {("n0", "down", "d0")}, empty())
+        assert_that(self.problems("n0"), has_item("primary-silent"))
+
+    def test_owner_follows_changes_but_acquires_nothing(self):
+        self.begin(data=["d0", "d1"])
+        self.do("hang-check n0")
+        began = self.world.now
+        apply(self.world, "n1", describe(check=THREE_RESULTS, data=["d0"]))
+        self.world.run(1)
+        apply(self.world, "n1", describe(check=THREE_RESULTS, data=["d0", "d2"]), force=True)
+        self.world.run(QUIET)
+        assert_that(self.world["n0"].held("ip"), equal_to({"d0"}))
+        assert_that(self.hooks_since(began) & {("n0", "down", "d0")}, empty())
+        self.answer_again("n0")
+        assert_that(self.world["n0"].held("ip"), equal_to({"d0", "d2"}))
+
+    def test_standby_setting_can_be_added_while_the_owner_is_silent(self):
+        self.begin(check=TWO_RESULTS)
+        self.do("hang-check n0")
+        began = self.world.now
+        assert_that(apply(self.world, "n1", describe(check=THREE_RESULTS))["moves"], empty())
+        self.world.run(QUIET)
+        assert_that(self.hooks_since(began), empty())
+
+    def test_drain_fails_and_names_the_remedy(self):
+        self.begin()
+        self.do("hang-check n0")
+        assert_that(self.on("n0", "drain --wait"), equal_to(5))
+        assert_that(self.err.getvalue(), contains_string("switch the service over"))
+
+    def test_silent_standby_is_no_redundancy_and_does_not_hold_up_an_unhealthy_primary(self):
+        self.begin()
+        self.do("hang-check n1/ip/primary")
+        assert_that(self.problems("n0"), equal_to({"no-standby": "warning"}))
+        assert_that(self.problems("n1"), has_entries({"check-failed": "warning"}))
+        self.do("reboot n0", "fail-check n0/ip/live")
+        self.boot("n0")
+        self.expect_owners("n0")
+
+    def test_invariant_detects_a_release_for_silence_alone(self):
+        self.begin()
+        self.world.run(4 * QUIET)
+        self.patch(role_states, "excluded", lambda state, view: view.silent)
+        self.expect_violation("without an answer", self.do, "hang-check n0")
+
+
+class ReplacedPrimaryTests(SilenceCase):
+    def test_silent_owner_does_not_yield_to_a_former_primary_that_returns(self):
+        self.begin()
+        self.fail_over()
+        self.do("hang-check n1")
+        self.boot("n0")
+        self.expect_owners("n1")
+
+    def test_slow_boot_does_not_clear_staleness(self):
+        for check in (THREE_RESULTS, TWO_RESULTS):
+            self.begin(check=check)
+            self.fail_over()
+            self.do("reboot n1")
+            self.boot_slowly("n0")
+            self.expect_owners()
+            assert_that(self.problems("n0"), has_item("primary-barred"))
+
+    def test_former_primary_does_not_replace_a_successor_whose_port_is_closed(self):
+        self.begin(check=TWO_RESULTS)
+        self.fail_over()
+        self.boot("n0")
+        self.do("fail-check n1")
+        self.expect_owners()
+        self.answer_again("n1")
+        self.expect_owners("n1")
+
+    def test_bar_outlasts_a_restart_of_the_service_and_ends_with_a_demotion(self):
+        self.bar()
+        self.do("fail-check n0")
+        self.answer_again("n0")
+        self.do("hang-check n1")
+        self.expect_owners("n1")
+        self.do("demote n0")
+        self.do("promote n0")
+        self.expect_owners("n0")
+
+    def test_invariant_detects_that_a_slow_boot_clears_staleness(self):
+        self.begin()
+        self.world.run(4 * QUIET)
+        self.fail_over()
+        self.do("reboot n1")
+        self.patch(role_states, "_is_demoted", lambda view: view.silent)
+        self.expect_violation("it was replaced", self.boot_slowly, "n0")
