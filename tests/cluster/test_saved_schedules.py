@@ -9,7 +9,7 @@ from hamcrest import assert_that, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.generator import SERVICES, generate
+from flip.simulation.schedules.generator import SERVICES, SILENCE, generate
 from tests.samples import sampled
 
 FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
@@ -28,3 +28,8 @@ class ServiceScheduleTests(SynchronousTestCase):
     def test_random_schedules_with_services_keep_the_invariants(self, numbers):
         for number in numbers:
             play(generate(SERVICES + number))
+
+    @sampled(range(12), range(4))
+    def test_random_schedules_with_silent_primaries_keep_the_invariants(self, numbers):
+        for number in numbers:
+            play(generate(SILENCE + number))

@@ -9,6 +9,7 @@ from typing import Any
 
 from flip.config.sections.points import id_of
 from flip.simulation.faults import Fault, Span
+from flip.simulation.scaling import configured
 from flip.simulation.schedules.changing import changing
 from flip.simulation.schedules.claim_races import claim_race
 from flip.simulation.schedules.clusters import (
@@ -32,6 +33,7 @@ from flip.simulation.schedules.lease_faults import (
 from flip.simulation.schedules.roles import with_roles
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.schedules.services import add_service, fence_faults, service_faults
+from flip.simulation.schedules.silence import SilentService, add_silent_role
 
 SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
 FEWEST, MOST = 2, 9  # number of faults
@@ -47,9 +49,10 @@ CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are u
 CONSENSUS = 2_000_000  # first seed whose changes go through consensus
 RESTARTS = 3_000_000  # first seed with graceful restarts
 PENALTIES = 4_000_000  # first seed with several checks and penalties
-SERVICES = 5_000_000  # first seed with units, roles, pauses and watchdogs
 DEMOTIONS = 0.5  # share of those: one node stays demoted after the other faults have ended
 DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
+SERVICES = 5_000_000  # first seed with units, roles, pauses and watchdogs
+SILENCE = 6_000_000  # first seed with primaries that are silent or slow to boot
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
@@ -59,10 +62,12 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     From seed `CHANGING` on, the configuration also changes: by node-by-node file rollout, or from
     seed `CONSENSUS` on by consensus. From seed `RESTARTS` on, nodes also restart gracefully, and
     only a quarter of the schedules have changes. From seed `PENALTIES` on, the system has several
-    checks. From seed `SERVICES` on, it has a service instead.
+    checks. From seed `SERVICES` on, it has a service instead, and from seed `SILENCE` on a primary.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= SILENCE:
+        return _with_silence(seed, servers)
     if seed >= SERVICES:
         return _with_service(seed, servers)
     schedule = _with_guard_faults(seed, servers)
@@ -105,6 +110,24 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     if exclusive and rng.random() < 0.8:  # let the first leases be granted
         schedule = _delayed(schedule, config["cluster"]["system"]["s"]["lease"] / 1000)
     return replace(schedule, faults=tuple(sorted(schedule.faults, key=_begin)))
+
+
+def _with_silence(seed: int, servers: int | None) -> Schedule:
+    """Return a schedule whose primary is silent or slow to boot, among unrelated faults."""
+    rng = random.Random(seed)
+    config = cluster(rng, exclusive=bool(seed % 2), servers=servers, sizes=SMALL)
+    add_silent_role(rng, config["cluster"]["system"]["s"])
+    settings = configured(config)
+    system = settings.systems["s"]
+    service = SilentService(rng, settings.servers_of("s"), system.lease if system.exclusive else 0)
+    for _ in range(rng.randint(1, 2)):
+        service.add_episode()
+    duration = round(service.now, 1)
+    draw = _Draw(rng, config, duration, _kinds(config))
+    faults = service.faults + [draw.fault() for _ in range(rng.randint(0, 2))]
+    commands = {draw.upgrade: 0.25, draw.pause: 0.1, draw.move: 0.1}
+    faults += [command() for command, share in commands.items() if rng.random() < share]
+    return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
 
 
 def _delayed(schedule: Schedule, seconds: float) -> Schedule:
