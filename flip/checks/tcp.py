@@ -12,8 +12,7 @@ from typing import Any, TypeVar
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
-from twisted.internet.error import ConnectError, ConnectionDone, TCPTimedOutError
-from twisted.internet.error import TimeoutError as ConnectTimeout
+from twisted.internet.error import ConnectError, ConnectionDone, TCPTimedOutError, TimeoutError
 from twisted.internet.interfaces import IReactorTime, IStreamClientEndpoint
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
@@ -173,7 +172,7 @@ def quiet(factory: Any) -> Any:
 
 def check_error(failure: Failure, details: str) -> CheckFailed:
     """Return the kind of `CheckFailed` that stands for a probe's failure."""
-    if failure.check(NoAnswer, ConnectTimeout, TCPTimedOutError):
+    if failure.check(NoAnswer, TimeoutError, TCPTimedOutError):
         return NoAnswer(details)
     if failure.check(StandbyAnswer):
         return StandbyAnswer(details)

@@ -81,7 +81,7 @@ def step(state: RoleState, view: RoleView) -> RoleState:
     """Return the state that follows from a situation."""
     state = replace(state, interrupted=view.holds and (state.interrupted or not view.ready))
     term = _latest_term(state, view)
-    if _is_demoted(view):
+    if _is_demoted(state, view):
         return RoleState(term)
     appointed = term.appointed and term.owner == view.me
     state = replace(state, term=term, barred=state.barred and not appointed)
@@ -101,16 +101,21 @@ def step(state: RoleState, view: RoleView) -> RoleState:
     return replace(state, since=since, barred=certain and view.now >= since + OVERLAP)
 
 
-def _is_demoted(view: RoleView) -> bool:
+def _is_demoted(state: RoleState, view: RoleView) -> bool:
     """Return whether a node's service has become a standby.
 
-    An inconclusive failure counts only while there is a primary from which it could replicate.
+    An inconclusive failure counts only while there is a primary from which it could replicate. So
+    does the answer of a node that lacks writes: Sentinel and Patroni make that the standby of a
+    dead primary, and then promote it.
     """
     if view.passes is not False:
         return False
     serving = (peer for peer in view.peers.values() if peer.holds and peer.responds)
     has_primary = view.ready and any(peer.role is ServiceRole.PRIMARY for peer in serving)
-    return view.conclusive or has_primary
+    # A node that is not ready may have yet to learn that it was replaced.
+    is_latest = view.ready and _latest_term(state, view).owner == view.me
+    lacks_writes = state.barred or (state.served and not is_latest)
+    return has_primary or (view.conclusive and not lacks_writes)
 
 
 def _latest_term(state: RoleState, view: RoleView) -> Term:

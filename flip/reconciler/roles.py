@@ -179,7 +179,10 @@ class Roles:
                     f"{name}: the role check passes on {passing[0]}, but it may lack what was"
                     f" written to {state.term.owner or 'a different primary'}"
                 )
-                action = f"Demote it, or accept its data with 'flip move {name} {passing[0]}'"
+                action = (
+                    "Restore the later primary and demote this one, or accept its data with"
+                    f" 'flip move {name} {passing[0]}'"
+                )
                 yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
             elif passing and not silent and (outdated := self._unchecked_holders(view)):
                 text = (

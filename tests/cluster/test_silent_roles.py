@@ -136,6 +136,16 @@ class ReplacedPrimaryTests(SilenceCase):
             self.expect_owners()
             assert_that(self.problems("n0"), has_item("primary-barred"))
 
+    def test_standby_of_a_dead_primary_stays_stale_until_an_operator_accepts_it(self):
+        self.begin()
+        self.fail_over()
+        self.do("reboot n1", "demote n0")
+        self.boot("n0")
+        self.do("promote n0")
+        self.expect_owners()
+        assert_that(self.on("n0", "move ip n0"), equal_to(0), self.err.getvalue())
+        self.expect_owners("n0")
+
     def test_former_primary_does_not_replace_a_successor_whose_port_is_closed(self):
         self.begin(check=TWO_RESULTS)
         self.fail_over()
@@ -151,8 +161,9 @@ class ReplacedPrimaryTests(SilenceCase):
         self.answer_again("n0")
         self.do("hang-check n1")
         self.expect_owners("n1")
+        self.answer_again("n1")
         self.do("demote n0")
-        self.do("promote n0")
+        self.do("hang-check n1", "promote n0")
         self.expect_owners("n0")
 
     def test_invariant_detects_that_a_slow_boot_clears_staleness(self):
@@ -160,5 +171,5 @@ class ReplacedPrimaryTests(SilenceCase):
         self.world.run(4 * QUIET)
         self.fail_over()
         self.do("reboot n1")
-        self.patch(role_states, "_is_demoted", lambda view: view.silent)
+        self.patch(role_states, "_is_demoted", lambda state, view: view.silent)
         self.expect_violation("it was replaced", self.boot_slowly, "n0")

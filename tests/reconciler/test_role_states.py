@@ -29,7 +29,8 @@ class Model:
 
     :ivar owner: the node that acquired last, while it has been primary ever since.
     :ivar overlaps: for how long each node has been primary beside `owner`, and has reached it.
-    :ivar suspect: the nodes that have been primary beside any other since their promotion.
+    :ivar suspect: the nodes that have been primary beside any other, or were demoted without
+        quorum, and have not followed an owner since.
     """
 
     def __init__(self):
@@ -56,8 +57,8 @@ class Model:
         if event == "promote":
             self.primary.add(id)
         elif event == "demote" and id in self.up:  # flip sees only these
+            self.suspect |= {id} & self.primary - self.quorum
             self.primary.discard(id)
-            self.suspect.discard(id)
             self.overlaps[id] = 0.0
             self.owner = None if self.owner == id else self.owner
         elif event == "crash":
@@ -96,6 +97,8 @@ class Model:
         self.gossip(rng)
         self.holding &= self.able()
         self.gossip(rng)
+        if self.holding & self.quorum:  # the standbys catch up
+            self.suspect -= self.quorum - self.primary
         if self.holding & self.quorum or not self.able() & self.quorum:
             return None
         id = min(self.able() & self.quorum)
@@ -219,3 +222,14 @@ class SilenceTests(SynchronousTestCase):
         ):
             now = view(passes=False, ready=ready, b=peer)._replace(conclusive=False)
             assert_that(step(self.REPLACED, now).served, equal_to(stays_stale), str(peer))
+
+    def test_without_a_primary_a_standby_answer_clears_only_the_latest_owner(self):
+        answered = view(passes=False)
+        assert_that(step(self.OWNER, answered), equal_to(RoleState(self.OWNER.term)))
+        for state, now in (
+            (self.OWNER, answered._replace(ready=False)),
+            (self.OWNER, answered._replace(conclusive=False)),
+            (self.REPLACED, answered),
+            (RoleState(barred=True), answered),
+        ):
+            assert_that(step(state, now), equal_to(state))

@@ -203,8 +203,9 @@ class FollowsPrimary(Invariant):
                 history.denied[id] = self.world.now
             if machine.node is None:
                 continue
-            conclusive = check.standby is not None or any(_primaries_known_to(machine, name))
-            if conclusive and self._may_be_standby(history, machine):
+            conclusive = check.standby is not None and id not in history.replaced | history.barred
+            counts = conclusive or any(_primaries_known_to(machine, name))
+            if self._may_be_standby(history, machine) and counts:
                 history.forgive(id)
 
     def _may_be_standby(self, history: _History, machine: Machine) -> bool:
