@@ -19,6 +19,20 @@ UNLIMITED = 86_400.0  # seconds; the time limit of a program that systemd's time
 Program = str | tuple[str, ...]
 
 
+class ManualFailback(NamedTuple):
+    """The end of a node's wait for failback in one system, which `flip move` has committed.
+
+    :ivar incarnation: that of the node then, so that this does not end the wait after a later
+        absence.
+    :ivar revision: the number of the revision that has committed it.
+    """
+
+    system: str
+    node: str
+    incarnation: int
+    revision: int = 0
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """A configuration error or warning, with its location, such as ``servers.flip1.port``."""
@@ -458,6 +472,15 @@ class Config:
     log_format: str = "text"
     key_file: Path | None = None
     watchdog_device: str | None = None
+    failbacks: tuple[ManualFailback, ...] = ()
+
+    def fails_back(self, system: str, node: str, incarnation: int, active: int) -> bool:
+        """Return whether a node's wait ends when this replaces its `active` revision."""
+        return any(
+            (failback.system, failback.node, failback.incarnation) == (system, node, incarnation)
+            and failback.revision > active
+            for failback in self.failbacks
+        )
 
     @property
     def fenced_leases(self) -> dict[str, float]:

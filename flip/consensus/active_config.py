@@ -79,7 +79,7 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
         # The members ignore this node until it has joined. With a witness it would have a quorum of
         # its own, vote them down and take their resources.
         settings = {name: value for name, value in settings.items() if name != "witness"}
-    config = configure(host, settings, id)
+    config = replace(configure(host, settings, id), failbacks=revision.failbacks)
     return with_revision(config, revision.number, revision.homes, revision.fenced)
 
 

@@ -12,6 +12,7 @@ import msgspec
 from flip.config.changes.canonical import canonical
 from flip.config.changes.server_references import restricted
 from flip.config.validation.partial import PartialDocument, listed
+from flip.config.values import ManualFailback
 from flip.errors import CannotAgree
 
 # The node-local settings, which each node takes from its own file. All others are cluster-wide.
@@ -68,6 +69,8 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
         that last did so; see `flip.config.changes.withdrawn`. Older nodes drop it.
     :ivar moves: how many of the latest changes of the file were moves. Older nodes drop it.
+    :ivar failbacks: the latest for each system and node. Later revisions keep them, because a node
+        may skip one. Older nodes drop them.
     """
 
     number: int
@@ -86,6 +89,7 @@ class Revision(msgspec.Struct, frozen=True):
     fences: tuple[Fence, ...] = ()
     withdrawn: dict[str, int] = {}
     moves: int = 0
+    failbacks: tuple[ManualFailback, ...] = ()
 
     @property
     def wanted(self) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from flip.allocation.topology import assign_default_owners
 from flip.config.build import Layout, layout
 from flip.config.changes.withdrawn import given_up
 from flip.config.resources import ResourceSlot, exclusive_slots
-from flip.config.values import ERA
+from flip.config.values import ERA, ManualFailback
 from flip.consensus.revision import (
     REMEMBERED,
     WITHDRAWN,
@@ -136,6 +136,22 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
     moves = before.moves + 1 if move else 0
     now = after(before, document, moves=moves, **changes, **_key_rotation(before, file))
     return msgspec.structs.replace(now, fences=fences_after(before, now))
+
+
+def with_failback(
+    before: Revision, document: bytes, file: Values, failback: ManualFailback
+) -> Revision:
+    """Return the successor for a move to a returned node; the file may be unchanged."""
+    if file == before.file:
+        now = after(before, document)
+    else:
+        now = with_file(before, document, file, move=True)
+    others = [
+        earlier
+        for earlier in before.failbacks[-REMEMBERED:]
+        if (earlier.system, earlier.node) != (failback.system, failback.node)
+    ]
+    return replace(now, failbacks=(*others, failback._replace(revision=now.number)))
 
 
 def _key_rotation(before: Revision, file: Values) -> dict[str, Any]:

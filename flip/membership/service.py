@@ -38,6 +38,7 @@ from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
     INCARNATIONS,
+    MANUAL_FAILBACK,
     PEER_PROBES,
     ROLE_ANSWERS,
     SERVICES,
@@ -236,7 +237,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=PEER_PROBES | SERVICES | ROLE_ANSWERS,
+            features=PEER_PROBES | SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK,
         )
         self.own = OwnRecord(
             self.roster,

@@ -17,7 +17,7 @@ from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.reconciler.cohosts import Cohosts
-from flip.reconciler.config_ranks import ConfigRanks, rank, rank_if_known
+from flip.reconciler.config_ranks import ConfigRanks, is_failing_back, rank, rank_if_known
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import (
     EligibilityState,
@@ -178,8 +178,10 @@ class ClusterView:
         """Apply a membership change; return the data points whose claims changed."""
         self.ranks.learn(change)
         self._wildcards.clear()
-        if _eligibility(change.record) != _eligibility(change.record_before) or (
-            change.state is not change.state_before
+        if (
+            _eligibility(change.record) != _eligibility(change.record_before)
+            or change.state is not change.state_before
+            or self._failbacks(change.record) != self._failbacks(change.record_before)
         ):
             self._states.clear()
             self._candidates.clear()
@@ -234,6 +236,8 @@ class ClusterView:
     def _state(self, id: str, system: str) -> EligibilityState:
         record = self._roster[id].record
         state = eligibility_state(record, system)
+        if system in self._failbacks(record):
+            return EligibilityState.FIT
         if id == self._roster.me or record is None or not self._config.systems[system].role_check:
             return state
         # A peer that does not run the role check yet, or cannot, advertises itself as eligible.
@@ -245,6 +249,17 @@ class ClusterView:
         record = self._roster[self._roster.me].record
         excluded = eligibility_state(record, system) is EligibilityState.EXCLUDED
         return is_silent(record, system) and not excluded
+
+    def _failbacks(self, record: Record | None) -> list[str]:
+        """Return the systems in which the target of a move already counts as eligible.
+
+        Until it activates the revision, the data point could otherwise move to a third node. R7
+        delays the handover to the target, but only if the digests differ.
+        """
+        config = self._config
+        if not config.failbacks or record is None or record.config_digest == config.digest:
+            return []
+        return [name for name in record.ineligible if is_failing_back(config, record, name)]
 
     def awaits_restart(self, system: str) -> bool:
         """Return whether a node is ineligible for a system because it hands over for a restart."""

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flip.config import Config
+from flip.config.build import ABOVE_FILES
 from flip.membership.member import State
 from flip.membership.roster import Change, Roster
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import Record
 
 Rank = tuple[int, bytes]
@@ -20,6 +22,14 @@ def rank(record: Record) -> Rank:
 def rank_if_known(record: Record | None) -> Rank | None:
     """Like `rank`, but None for a member without a record."""
     return rank(record) if record is not None else None
+
+
+def is_failing_back(config: Config, record: Record | None, system: str) -> bool:
+    """Return whether a member waits for failback only until it activates `config`."""
+    if record is None or eligibility_state(record, system) is not EligibilityState.RETURNED:
+        return False
+    active = record.config_version - ABOVE_FILES  # `revision` is published later
+    return config.fails_back(system, record.member, record.incarnation, active)
 
 
 class ConfigRanks:

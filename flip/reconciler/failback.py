@@ -2,8 +2,8 @@
 
 Unless `failback` is "auto", such a node declares itself returned and is used only as a last resort.
 It becomes eligible again when all peers that it found serving are gone, after the configured time,
-or on `flip undrain`. When a whole cluster starts, no node finds a peer serving, so none is
-excluded.
+on `flip undrain`, or when `flip move` names it. When a whole cluster starts, no node finds a peer
+serving, so none is excluded.
 
 A node whose penalty falls has recovered in the same sense. It never waits for a peer with a higher
 penalty than its own, because a move away from that peer is a failover. A host setting counts as a
@@ -284,10 +284,22 @@ class Failback:
             and name not in self.states
         }
         self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
+        moved = [name for name in self.states if self.is_ended_by(config, name)]
+        for name in moved:
+            self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
+            self._note(name, "undrained", f"{name}: failback to {self._me}, because of 'flip move'")
         # The first revision only records the file that the nodes run.
         skipped, self._revision = config.revision > max(1, self._revision) + 1, config.revision
         self.drains.switch(self._systems, skipped=skipped)
         self._impose()
+        if moved:
+            self._eligibility.declare()  # peers must not see the new revision with the old wait
+
+    def is_ended_by(self, config: Config, name: str) -> bool:
+        """Return whether a new configuration brings a move that ends the wait in a system."""
+        waits = name in self.states and self.states[name].stage is FailbackStage.WAITING
+        incarnation = self._membership.own.record.incarnation
+        return waits and config.fails_back(name, self._me, incarnation, self._revision)
 
     def _inherit(self, name: str, origins: Iterable[str]) -> FailbackState:
         """Return a system's state after a change; a wait resumes if the system is given back."""

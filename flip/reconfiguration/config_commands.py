@@ -12,6 +12,7 @@ from twisted.internet.task import deferLater
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import changes, obstacles, own_obstacles
+from flip.config.values import ManualFailback
 from flip.consensus import older_nodes
 from flip.consensus.active_config import configure
 from flip.consensus.proposer import Decision, Outcome
@@ -28,7 +29,13 @@ from flip.consensus.revision import (
     shared,
 )
 from flip.consensus.service import ConsensusService, complaints
-from flip.consensus.successors import with_file, with_revoked, without, without_old_key
+from flip.consensus.successors import (
+    with_failback,
+    with_file,
+    with_revoked,
+    without,
+    without_old_key,
+)
 from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.log import few
 from flip.membership.roster import Roster
@@ -126,11 +133,13 @@ class ConfigCommands:
         force: bool = False,
         move: bool = False,
         vet: Callable[[Answer], None] = lambda review: None,
+        failback: ManualFailback | None = None,
     ) -> Answer:
         """Review and commit the file that `target` derives from the committed one; see `apply`.
 
         :param move: see `with_file`.
         :param vet: gets the result of the review, and raises an error to prevent the change.
+        :param failback: is committed with a move, even if the file is unchanged.
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
         :raises CannotAgree: it is refused.
         """
@@ -140,7 +149,7 @@ class ConfigCommands:
             file, unchanged = await self._reloader.in_thread(self._resolve, target, now)
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
-            if unchanged:
+            if unchanged and failback is None:
                 decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
                     return answer | self._decision_fields(decision)
@@ -149,13 +158,13 @@ class ConfigCommands:
                 continue
             if seen not in (None, now.files[-1]):
                 break
-            answer |= (await self.review(file, now, move)).answer
+            answer |= (await self.review(file, now, move, failback)).answer
             vet(answer)
             if dry:
                 return answer | {"outcome": NOT_ASKED}
             if answer["refusals"] and not force:
                 raise refusal(answer["refusals"])
-            if (committed := await self._commit(now, file, move)) is not None:
+            if (committed := await self._commit(now, file, move, failback)) is not None:
                 return answer | self._decision_fields(committed)
         nothing: Answer = {"changes": [], "moves": [], "releases": [], "uncertain": []}
         return nothing | {"outcome": OVERTAKEN, "revision": consensus.number}
@@ -183,7 +192,13 @@ class ConfigCommands:
         check_whole(file)
         return file, equivalent(file, now.file)
 
-    async def review(self, file: Values, now: Revision | None = None, move: bool = False) -> Review:
+    async def review(
+        self,
+        file: Values,
+        now: Revision | None = None,
+        move: bool = False,
+        failback: ManualFailback | None = None,
+    ) -> Review:
         """Check the effect of a valid file on this host and on every other present one.
 
         :raises ConfigError: it cannot follow the committed configuration, even by force.
@@ -191,7 +206,7 @@ class ConfigCommands:
         """
         consensus, parts = self.consensus, self._node.parts
         now = with_revoked(now or self.predecessor(), await self._former_keys())
-        wanted = await self._reloader.in_thread(with_file, now, encode(now), file, move)
+        wanted = await self._reloader.in_thread(_successor, now, encode(now), file, move, failback)
         if not {*wanted.keys}.isdisjoint(now.revoked):
             raise CannotAgree(REVOKED)
         before = parts.config
@@ -252,16 +267,18 @@ class ConfigCommands:
         answer["uncertain"] = prediction.uncertain
         return Review(answer, outages)
 
-    async def _commit(self, reviewed: Revision, file: Values, move: bool) -> Decision | None:
+    async def _commit(
+        self, reviewed: Revision, file: Values, move: bool, failback: ManualFailback | None
+    ) -> Decision | None:
         """Commit a file; return None if the cluster has changed since it was reviewed."""
         former_keys, stale = await self._former_keys(), False
 
         def amend(now: Revision, document: bytes) -> Revision | None:
             nonlocal stale
             stale = _review_inputs(now) != _review_inputs(reviewed)
-            return (
-                None if stale else with_file(with_revoked(now, former_keys), document, file, move)
-            )
+            if stale:
+                return None
+            return _successor(with_revoked(now, former_keys), document, file, move, failback)
 
         decision = await self.consensus.change(amend, force=True)
         return None if stale else decision
@@ -355,6 +372,14 @@ def refusal(reasons: list[str]) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
     advice = "Correct the change, or add --force; in place of a reload, 'flip apply FILE --force'."
     return CannotAgree("\n".join(("It is unsafe:", *(f"  {one}" for one in reasons), advice)))
+
+
+def _successor(
+    now: Revision, document: bytes, file: Values, move: bool, failback: ManualFailback | None
+) -> Revision:
+    if failback is None:
+        return with_file(now, document, file, move)
+    return with_failback(now, document, file, failback)
 
 
 def _review_inputs(revision: Revision) -> object:

@@ -241,7 +241,7 @@ class _Forecaster:
                 max(own, ExclusionCause.SETTING.advertised) if name in excluded else own,
                 penalty + setting_penalty(own) * (name in excluded),
                 reason,
-                tuple(sorted(incumbents[name])),
+                () if failback.is_ended_by(self._config, name) else tuple(sorted(incumbents[name])),
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
                 self._run_times(system),
                 undrained.get(name, ()),

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 
 from flip.config.build import layout
 from flip.config.locations import shown, suggestion
+from flip.config.values import ManualFailback
 from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
@@ -20,6 +21,7 @@ from flip.monitoring.handovers import allowance
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
+from flip.reconciler.config_ranks import is_failing_back
 from flip.reconfiguration.config_commands import (
     IN_FORCE,
     NOT_ASKED,
@@ -30,14 +32,14 @@ from flip.reconfiguration.config_commands import (
 from flip.reconfiguration.move_edit import Selection, edit, owners, select
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
-from flip.wire.messages import Record
+from flip.wire.messages import MANUAL_FAILBACK, Record
 from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
 CONFLICT_GRACE = 5.0  # seconds for the target to probe again, and to report that a conflict is over
 SERVED, MOVING, FAILED, UNKNOWN = "served", "moving", "failed", "unknown"
 REMEDIES = {
-    ExclusionCause.RETURNED: "it waits for failback. Run 'flip undrain {system}' there first",
+    ExclusionCause.RETURNED: "its eligibility has just changed. Run the command again",
     ExclusionCause.DRAINED: "it is drained. Run 'flip undrain {system}' there first",
     ExclusionCause.ALIVE_FAILED: "{why}. Repair it, and run 'flip retry {system}' there",
     ExclusionCause.VANISHING: "{why}. Repair them, and run 'flip retry {system}' there",
@@ -46,6 +48,10 @@ COMMITTED = (Outcome.DECIDED.value, IN_FORCE)
 APPOINTS = (
     "{0} follows the primary, and this chooses {1}: demote every other primary. A revert restores"
     " the order, but moves nothing back"
+)
+NO_FAILBACK = (
+    "it waits for failback, which a move cannot end with the older flip on {nodes}. Upgrade that,"
+    " or run 'flip undrain {system}' on {target} first"
 )
 OUTDATED = "it does not run the committed configuration. 'flip status' on that node has the reason"
 REMEDY = "{why}. 'flip status' on that node has the details"
@@ -68,7 +74,8 @@ class MoveCommand:
         """Commit the move of `name`, which may be qualified by `system`, to `target`.
 
         :returns: the fields of `ConfigCommands.apply`, `Selection` and `MoveEdit`, except `file`,
-            and `role`: whether the system follows a primary.
+            `role`: whether the system follows a primary, and `failback`: whether the move ends the
+            target's wait for failback.
         :raises CannotMove: with the reason.
         """
         name, target = _text(request, "name"), _text(request, "target")
@@ -84,13 +91,15 @@ class MoveCommand:
             if target in now.wanted and target not in now.members:
                 raise CannotMove(f"{target} has not joined yet. Start flip there first.")
             eligible = self._candidates(what, target)
+            failback = _failback(self._node.parts, what.system, target)
             move = await self._in_thread(edit, self._node.parts.config, now, what, target, eligible)
             answer = await self._changes.submit(
                 lambda _, file=move.file: file,  # type: ignore[misc]
                 now.files[-1],
                 dry=dry,
                 move=True,
-                vet=partial(self._vet, what, target, eligible),
+                vet=partial(self._vet, what, target, eligible, failback),
+                failback=failback,
             )
             if answer["outcome"] != OVERTAKEN:
                 break
@@ -100,7 +109,8 @@ class MoveCommand:
             if not dry:
                 roles.appoint(what.system, target)
         role = what.system in roles.states
-        return {**answer, **what._asdict(), "pinned": move.pinned, "role": role}
+        details = {"pinned": move.pinned, "role": role, "failback": failback is not None}
+        return {**answer, **what._asdict(), **details}
 
     def _candidates(self, what: Selection, target: str) -> frozenset[str]:
         """Return the nodes among which the data points are placed, if `target` can serve."""
@@ -115,9 +125,17 @@ class MoveCommand:
             return frozenset({target})  # once it is appointed
         return parts.reconciler.cluster_view.candidates(what.system).servers
 
-    def _vet(self, what: Selection, target: str, eligible: frozenset[str], review: Answer) -> None:
+    def _vet(
+        self,
+        what: Selection,
+        target: str,
+        eligible: frozenset[str],
+        failback: ManualFailback | None,
+        review: Answer,
+    ) -> None:
         """Refuse a move that the hosts' review does not bear out."""
-        if self._candidates(what, target) != eligible:
+        present = self._candidates(what, target), _failback(self._node.parts, what.system, target)
+        if present != (eligible, failback):
             raise CannotMove("The eligible nodes have just changed; run the command again.")
         if review["refusals"]:
             raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
@@ -196,14 +214,44 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
     state, chosen = states[target], view.candidates(system).servers
     if state <= EligibilityState.RETURNED and target in chosen:
         return None
-    if state is EligibilityState.FIT:
+    penalty = view.penalty(target, system)
+    demoted = any(view.penalty(id, system) < penalty for id in chosen)
+    if state is EligibilityState.RETURNED and not demoted:
+        if not begun:
+            why = _failback_obstacle(node, system, target)
+            return why and f"{prefix} {why}."
+        if is_failing_back(config, member.record, system):
+            return None
+    elif state <= EligibilityState.RETURNED:
         return (
             f"{prefix} a failing health check demotes it by a penalty of"
-            f" {view.penalty(target, system)}. 'flip status' on that node names the check."
+            f" {penalty}. 'flip status' on that node names the check."
         )
     cause = exclusion_cause(member.record, system)
     why = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.describe(parts)
     return f"{prefix} {REMEDIES.get(cause, REMEDY).format(system=system, why=why)}."
+
+
+def _failback(node: NodeParts, system: str, target: str) -> ManualFailback | None:
+    """Return the failback that a move needs to make its target a candidate, if any."""
+    record = node.membership.roster[target].record
+    chosen = node.reconciler.cluster_view.candidates(system).servers
+    if record is None or target in chosen or node.config.systems[system].role_check:
+        return None
+    return ManualFailback(system, target, record.incarnation)
+
+
+def _failback_obstacle(node: NodeParts, system: str, target: str) -> str | None:
+    """Return why a move cannot end a node's wait for failback.
+
+    An older target would keep waiting. In a shard system, an older peer could send the data point
+    to a third node until the target has activated the revision.
+    """
+    involved = [target]
+    if node.config.systems[system].type == "shard":
+        involved = [*node.reconciler.cluster_view.eligibility_states(system)]
+    older = [id for id in involved if not node.membership.roster[id].features & MANUAL_FAILBACK]
+    return NO_FAILBACK.format(nodes=few(older), system=system, target=target) if older else None
 
 
 def _role_obstacle(record: Record, system: str, parts: Sequence[str]) -> str | None:

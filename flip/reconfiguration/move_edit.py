@@ -123,7 +123,8 @@ def edit(
     A move changes no other default owner. But the data points of ineligible nodes are spread by
     load, which it does change. Those that would shift are pinned to the nodes that have them.
 
-    :param eligible: the present candidates, which include `target`.
+    :param eligible: the present candidates, which `target` joins if it waits for failback. Its own
+        share is then pinned too.
     :raises CannotMove: one of them is not a server of the system in this revision.
     """
     name = what.system
@@ -138,7 +139,7 @@ def edit(
     for round in count():
         file = _preferring(now.file, name, moved | pinned)
         after = placement(config, with_file(now, encode(now), file, move=True), name)
-        placed = owners(after, name, eligible)
+        placed = owners(after, name, eligible | {target})
         pins = {datum: id for datum, id in wanted.items() if placed.get(datum) != id}
         if not pins:
             break

@@ -288,7 +288,6 @@ class MoveTests(CommandLineCase):
         self.expect_refusal("move d1 n0", "check is failing")
         self.world["n0"].check_faults.fails.clear()
         self.world.run(10)
-        self.expect_refusal("move d1 n0", "waits for failback")
         self.world["n0"].reboot()
         self.world.run(5)
         self.expect_refusal("move d1 n0", "is down")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -85,6 +86,31 @@ class CheckTests(DaemonTestCase):
         cluster.await_log("flip1", f"ip: {TWO} is missing on this node; running the alive hook")
         assert_that(cluster.logged("flip1"), contains_string(f"last output: {TWO} is gone"))
         cluster.wait(lambda: self.alive_runs(cluster) >= 2, 10, "alive has run twice")
+
+    def test_move_fails_back_and_waits_until_the_start_is_confirmed(self) -> None:
+        cluster = self.cluster(ping_timeout=3000)
+        broken = cluster.root / "broken"
+        verify = cluster.hook("verify", f'test $FLIP_NODE != flip1 -o ! -e "{broken}"')
+        cluster.system.update(verify=verify, check_interval=3_600_000)
+        cluster.start()
+        cluster.await_row(ALL_ACTIVE)
+        socket = str(cluster.root / "flip" / "control")
+        cluster.system.update(failback="manual")  # only now, so that no node waits after the start
+        applied = cluster.flip("apply", str(cluster.write()), "--yes", "--socket", socket)
+        assert_that(applied.returncode, equal_to(0), applied.stderr)
+        cluster.kill("flip1")
+        self.await_files(cluster, {"flip": {ONE, TWO}})
+        broken.touch()
+        cluster.start("flip1")
+        move = ("move", ONE, "flip1", "--socket", socket)
+        cluster.wait(lambda: "failback" in cluster.flip(*move, "--dry-run").stdout, 30, "a return")
+        with ThreadPoolExecutor() as pool:
+            moved = pool.submit(cluster.flip, *move)
+            cluster.wait(lambda: "start-unconfirmed" in str(cluster.status("flip")), 30, "an alarm")
+            self.assertFalse(moved.done())
+            broken.unlink()
+        assert_that(moved.result().returncode, equal_to(0))
+        self.await_files(cluster, {"flip": {TWO}, "flip1": {ONE}})
 
     def alive_runs(self, cluster: Cluster) -> int:
         """Return how often flip1's `alive` has ended."""

@@ -77,7 +77,7 @@ class ServiceCase(DatabaseCase):
         )
 
     def readmit(self, host):
-        """Make a host eligible again without a failback, as the guide describes."""
+        """Make a host eligible again without a failback."""
         host.run(f"flip move service {self.owner()}; flip undrain")
 
     def drain(self, name="drain"):

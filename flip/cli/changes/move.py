@@ -25,8 +25,9 @@ def add(subparsers: Any) -> None:
         help="move a data point or a failover system to a node",
         description="Move one data point, or a failover system, and wait until NODE serves it."
         ' Nothing else moves. The command commits "prefer" or "order" on all nodes, so \'flip'
-        " config' shows the choice and 'flip revert' undoes it. It refuses a node that cannot"
-        " serve. Interrupting the wait does not cancel the move.",
+        " config' shows the choice and 'flip revert' undoes it. It also ends NODE's wait for"
+        " failback, but refuses a node that is drained or cannot serve."
+        " Interrupting the wait does not cancel the move.",
         notes=[
             "exit status: 0 served by NODE, 1 refused or not committed, 3 outcome unknown, 4"
             " conflict with a concurrent change, 5 committed but not served by NODE"
@@ -74,6 +75,9 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     moved = {(answer["system"], datum) for datum in answer["data"]}
     moves = [one for one in answer["moves"] if (one["system"], one["datum"]) in moved]
     lines = [*answer["changes"], *move_lines(moves)]
+    failback = answer.get("failback", False)  # an older node does not send it
+    if failback:
+        lines.append(f"{answer['system']}: the move ends the wait for failback on {args.target}")
     lines += (f"warning: {one}" for one in answer["doubts"])
     if pinned := [*answer["pinned"]]:
         lines.append(
@@ -81,7 +85,7 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
             " it does not fail back until you remove that"
         )
     if answer["outcome"] == "decided":
-        undo = "" if answer["role"] else "; 'flip revert' undoes it"
+        undo = "" if answer["role"] or failback else "; 'flip revert' undoes it"
         lines.append(f"Committed revision {answer['revision']}{undo}.")
     elif answer["outcome"] == "in force":
         lines.append(f"The configuration already places it on {args.target}; nothing to commit.")

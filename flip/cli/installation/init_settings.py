@@ -65,7 +65,7 @@ SYSTEM_COMMENTS: Comments = {
     ("data",): "The VIPs.",
 }
 SERVICE_COMMENTS: Comments = {
-    ("failback",): "The units do not move back to a node that returns, until 'flip undrain'.",
+    ("failback",): "The units do not move back to a node that returns, until 'flip move'.",
     ("exclusive",): "A majority of the nodes must grant a lease, so that only one runs the units.",
     ("fence",): "The watchdog device resets an owner that has not released when its lease ends.",
     ("lease",): "Milliseconds. The watchdog device is too slow for a shorter lease.",

@@ -21,7 +21,7 @@ from flip.log import few
 NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
-    "key_file",
+    "key_file", "failbacks",
 }  # fmt: skip
 LISTED = 5  # maximum number of names in one line
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 
+from flip.config import Config
 from flip.node import Node
 from flip.programs.runner import HookCall
 from flip.simulation.health import advertised_penalty, unimpaired
@@ -24,7 +25,7 @@ class FailbackRespected(Invariant):
     without a penalty since before that must not start `down` in favour of the peer within
     `failback` of its return. The exceptions are:
 
-    - either node has processed an operator's command in the meantime;
+    - either node has processed an operator's command in the meantime, or a move names the peer;
     - packets were lost before the peer had time to learn of the owner (`GroundTruth.settling`), or
       before its failback wait ended;
     - the owner has not yet learned of the peer's current incarnation.
@@ -170,6 +171,8 @@ class FailbackRespected(Invariant):
             return back
         for period in periods:
             config = period.config
+            if period.since >= back and _moves(config, name) - _moves(periods[0].config, name):
+                return period.since
             wait = config.systems[name].failback if name in config.me.systems else 0.0
             due = max(period.since, back + wait - SLACK)
             if due <= period.until:
@@ -199,6 +202,15 @@ class FailbackRespected(Invariant):
         if machine.node is not None and machine.beliefs.voted_down_incarnation > known:
             return max(back, thawed)
         return back
+
+
+def _moves(config: Config, system: str) -> set[int]:
+    """Return the revisions in which `flip move` has ended the wait of a configuration's node."""
+    return {
+        failback.revision
+        for failback in config.failbacks
+        if (failback.system, failback.node) == (system, config.id)
+    }
 
 
 def _knows_incarnation(machine: Machine, other: Machine) -> bool:
