@@ -6,7 +6,9 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from flip.config import System
 from flip.log import few
+from flip.monitoring.handovers import allowance
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED
 from flip.monitoring.status import server_view
@@ -36,6 +38,12 @@ class Arrivals(NamedTuple):
         data = few([datum for _, datum in self.unconfirmed], NAMED)
         owners = few(sorted({*self.unconfirmed.values()}), NAMED)
         return f"{data} to pass a verification on {owners}"
+
+
+def step_allowance(system: System) -> float:
+    """Return the seconds that one release, acquisition or verification may take."""
+    check = system.verify_check
+    return max(allowance(system), 0.0 if check is None else check.timeout)
 
 
 def arrivals(

@@ -7,8 +7,7 @@ from typing import Literal, NamedTuple
 
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
-from flip.monitoring.arrivals import Arrivals, arrivals
-from flip.monitoring.handovers import allowance
+from flip.monitoring.arrivals import Arrivals, arrivals, step_allowance
 from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED
@@ -52,7 +51,7 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     pending = arrivals(node, points, roster.others, node.clock.seconds() - waited)
     vacant = [datum for _, datum in pending.vacant]
     steps = len(own) + pending.steps
-    longest = max((allowance(node.config.systems[name]) for name in names), default=0.0)
+    longest = max((step_allowance(node.config.systems[name]) for name in names), default=0.0)
     obstacles = {name: next(_obstacles(node, name), None) for name in names}
     if blocked := {name: why for name, why in obstacles.items() if why}:
         text = "; ".join(blocked.values())

@@ -16,8 +16,7 @@ from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
-from flip.monitoring.arrivals import Arrivals, arrivals
-from flip.monitoring.handovers import allowance
+from flip.monitoring.arrivals import Arrivals, arrivals, step_allowance
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
@@ -173,7 +172,7 @@ class MoveCommand:
             "state": state,
             "text": text,
             "steps": _steps(node, what, target),
-            "allowance": 0.0 if system is None else allowance(system),
+            "allowance": 0.0 if system is None else step_allowance(system),
         }
 
 

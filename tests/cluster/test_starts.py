@@ -68,6 +68,12 @@ class StartTests(CommandLineCase):
             self.world.schedule(tick / 2, lambda: services.crash(services.units.values()))
         self.assertEqual(self.on("n0", "move ip n1"), NOT_SERVED)
 
+    def test_wait_allows_for_the_timeout_of_the_check(self):
+        self.start(data=1, verify={"run": "test", "interval": HOUR, "timeout": 90_000})
+        move = {"system": "ip", "data": ["d0"], "target": "n1", "revision": 0}
+        for command in ("drain-progress", "move-progress"):
+            self.assertEqual(self.request("n0", command, waited=1, **move)["allowance"], 90)
+
     def test_start_stays_unconfirmed_across_a_graceful_restart(self):
         self.start_dead()
         self.fault("drain n0")
