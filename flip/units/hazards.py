@@ -11,9 +11,10 @@ from flip.config import System
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
 from flip.unit_names import instance
+from flip.units.dependencies import STARTERS, boot_starter
+from flip.units.mounts import unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
-STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
 STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec"
 PROPERTIES = ",".join(
     (
@@ -23,7 +24,6 @@ PROPERTIES = ",".join(
         STOP_TIMEOUTS,
     )
 )
-BOOT = frozenset(("multi-user.target", "graphical.target"))
 SECONDS = {
     "us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600, "d": 86_400, "w": 604_800,
     "month": 2_629_800, "y": 31_557_600,
@@ -49,6 +49,9 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         loaded = filter(None, (units.get(instance(unit.name, datum)) for datum in system.data))
         found = [_at_boot(systemd, one) for one in loaded]
         yield from filter(None, (*found, _unwatchable(system, unit)))
+    if system.type != "replicate":  # replicas are meant to run on every host
+        yield from unlisted_mounts(systemd, system)
+        yield from _persistent_timers(systemd, installed)
     if system.exclusive and system.fence is None:
         # A release also waits for the job of a timer, and for the parts of a target.
         others = (name for one in installed for name in (*one.names("Triggers"), *one.parts))
@@ -56,7 +59,7 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
 
 
 def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
-    starter = _boot_starter(systemd, unit)
+    starter = boot_starter(systemd, unit)
     if starter is None:
         return None
     if cluster := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
@@ -71,22 +74,17 @@ def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
     return f"{unit.name} starts at boot, even while a different host runs it; {remedy}"
 
 
-def _boot_starter(systemd: Systemd, unit: Unit) -> str | None:
-    """Return the unit that starts this one at boot, whether by a link or by a generator."""
-    pending = {name: name for name in _starters(unit)}  # each with the first unit on its path
-    seen = {unit.name, *pending}
-    while pending:
-        if reached := sorted(BOOT.intersection(pending)):
-            return pending[reached[0]]
-        shown = systemd.show(pending, ",".join(STARTERS))
-        found = {name: pending[one] for one in shown for name in _starters(shown[one])}
-        pending = {name: first for name, first in found.items() if name not in seen}
-        seen.update(pending)
-    return None
-
-
-def _starters(unit: Unit) -> list[str]:
-    return [name for key in STARTERS for name in unit.names(key)]
+def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
+    """Yield a warning for each timer that catches up on the runs that this host has missed."""
+    names = (name for unit in units for name in (unit.name, *unit.parts) if name.endswith(".timer"))
+    for name, timer in systemd.show(names, "Persistent,TimersCalendar").items():
+        if timer["Persistent"] == "yes" and timer["TimersCalendar"]:
+            configured = name.replace(f"@{ANY_INSTANCE}.", "@.")
+            yield (
+                f"{configured} has Persistent=true, and each host records only its own runs, so a"
+                " new owner can repeat a finished run; set Persistent=false under [Timer] with:"
+                f" systemctl edit {shlex.quote(configured)}"
+            )
 
 
 def _unwatchable(system: System, unit: Unit) -> str | None:

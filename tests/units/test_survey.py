@@ -106,6 +106,19 @@ class HazardTests(UnitsCase):
         self.systemd.set("a.service", Type="oneshot", RemainAfterExit="no")
         self.expect("a.service", "does not stay active")
 
+    def test_timer_that_catches_up_is_found(self):
+        daily = "{ OnCalendar=*-*-* 00:00:00 ; next_elapse=(null) }"
+        self.systemd.install("a.timer", "t@.timer", Persistent="yes", TimersCalendar=daily)
+        self.systemd.install("a.service", ConsistsOf="a.timer")
+        self.expect("a.timer", "set Persistent=false")
+        self.expect("t@.timer", "systemctl edit t@.timer")
+        self.expect("a.service", "a.timer has Persistent=true")
+        self.expect("a.timer", type="replicate")
+        self.systemd.install("a.timer", Persistent="no", TimersCalendar=daily)
+        self.expect("a.timer")
+        self.systemd.install("a.timer", Persistent="yes")  # has no effect without a calendar
+        self.expect("a.timer")
+
     def test_slow_stop_matters_only_in_an_exclusive_system_without_a_fence(self):
         self.systemd.install("a.service", TimeoutStopUSec="1min 30s")
         self.systemd.install("a.mount", TimeoutUSec="infinity")

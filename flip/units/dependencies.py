@@ -1,0 +1,58 @@
+"""Follows the dependencies by which one unit starts another. It blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from flip.hooks.units import Unit
+from flip.units.systemd import Systemd
+
+STARTS = ("Wants", "Requires", "Upholds", "BindsTo", "Triggers")
+STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
+BOOT = frozenset(("sysinit.target", "basic.target", "multi-user.target", "graphical.target"))
+
+
+def related(unit: Unit, kinds: Iterable[str]) -> list[str]:
+    """Return the units that some of a unit's dependency properties list."""
+    return [name for kind in kinds for name in unit.names(kind)]
+
+
+def boot_starter(systemd: Systemd, unit: Unit, ignored: Collection[str] = ()) -> str | None:
+    """Return the unit that starts this one at boot, whether by a link or by a generator.
+
+    :param unit: must have the properties in `STARTERS`.
+    :param ignored: the units through which a start does not count.
+    """
+    seen = {unit.name, *ignored}
+    found = {name: name for name in related(unit, STARTERS)}  # each with the first unit on its path
+    while pending := {name: first for name, first in found.items() if name not in seen}:
+        if reached := sorted(BOOT.intersection(pending)):
+            return pending[reached[0]]
+        seen.update(pending)
+        found = {
+            starter: pending[name]
+            for name, started in systemd.show(pending, ",".join(STARTERS)).items()
+            for starter in related(started, STARTERS)
+        }
+    return None
+
+
+def pulled_in(systemd: Systemd, units: Collection[Unit]) -> dict[str, str]:
+    """Return the other units that these start, even indirectly, each with one that starts it.
+
+    Nearly every unit requires a target of the boot, so those are not followed.
+
+    :param units: must have the properties in `STARTS`.
+    """
+    ignored = BOOT.union(unit.name for unit in units)
+    starters: dict[str, str] = {}
+    while units:
+        found = {
+            name: unit.name
+            for unit in units
+            for name in related(unit, STARTS)
+            if name not in ignored and name not in starters
+        }
+        starters |= found
+        units = systemd.show(found, ",".join(STARTS)).values()
+    return starters

@@ -1,0 +1,53 @@
+"""Finds the mounts that an acquisition starts, but a release does not stop. It blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flip.config import System
+from flip.hooks.units import Unit
+from flip.unit_names import instance
+from flip.units.dependencies import STARTERS, STARTS, boot_starter, pulled_in
+from flip.units.systemd import Systemd
+
+INSTANCE_LIMIT = 32  # per template; systemd must load each instance while a review waits
+UNIT_PROPERTIES = ",".join((*STARTS, "ConsistsOf,BoundBy"))
+MOUNT_PROPERTIES = ",".join((*STARTERS, "LoadState,FragmentPath,Type"))
+# File systems that several hosts can have at once: virtual, read-only, network and cluster ones.
+HARMLESS_TYPES = frozenset((
+    "binfmt_misc", "bpf", "configfs", "debugfs", "fusectl", "hugetlbfs", "mqueue", "nfsd", "proc",
+    "ramfs", "rpc_pipefs", "sysfs", "tmpfs", "tracefs",
+    "erofs", "iso9660", "squashfs",
+    "ceph", "cifs", "fuse.glusterfs", "glusterfs", "lustre", "nfs", "nfs4", "smb3",
+    "gfs2", "ocfs2",
+))  # fmt: skip
+
+
+def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
+    """Yield a warning for each mount that a former owner of the system would keep."""
+    names = (
+        instance(unit, datum) for unit in system.units for datum in system.data[:INSTANCE_LIMIT]
+    )
+    listed = systemd.show(names, UNIT_PROPERTIES).values()
+    triggered = (name for unit in listed for name in unit.names("Triggers"))
+    managed = [*listed, *systemd.show(triggered, UNIT_PROPERTIES).values()]
+    released = {name for unit in managed for name in (unit["Id"], *unit.parts)}
+    starters = pulled_in(systemd, managed)
+    mounts = sorted(name for name in starters.keys() - released if name.endswith(".mount"))
+    place = '"units"' if len(system.data) == 1 else 'the "units" of a system with one data point'
+    for name, mount in systemd.show(mounts, MOUNT_PROPERTIES).items():
+        if _may_be_shared_disk(systemd, mount, released):
+            yield (
+                f'{starters[name]} starts {name}, which is not in "units", so a former owner keeps'
+                f" it mounted, which can corrupt a shared disk; list it first in {place}, or mount"
+                " it at boot if each host has its own"
+            )
+
+
+def _may_be_shared_disk(systemd: Systemd, mount: Unit, released: set[str]) -> bool:
+    """Return whether a disk is mounted on demand. One that every boot mounts counts as local."""
+    startable = mount["LoadState"] == "loaded" and mount["FragmentPath"]
+    if not startable or mount["Type"] in HARMLESS_TYPES:
+        return False
+    automounts = mount.names("TriggeredBy")
+    return boot_starter(systemd, mount, released.union(automounts)) is None
