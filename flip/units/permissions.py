@@ -16,6 +16,7 @@ POLKIT_RULE = Path("etc/polkit-1/rules.d/49-flip-allow.rules")
 UDEV_RULE = Path("etc/udev/rules.d/60-flip-allow.rules")
 DROP_IN = "50-flip-allow.conf"
 SERVICES = ("flip.service", "flip@.service")
+STARTER_SERVICE = "flip-units.service"
 HEADER = "Written by 'flip allow', which replaces this file."
 DEVICE = re.compile(r"/dev/[\w/.-]+", re.ASCII)
 
@@ -30,6 +31,11 @@ polkit.addRule(function (action, subject) {{
     var units = {units};
 
     if (action.id != "org.freedesktop.systemd1.manage-units" || subject.user != user) {{
+        return polkit.Result.NOT_HANDLED;
+    }}
+    // A transient unit can run any command as root, under the name of an uninstalled unit. Only
+    // the message, which is not yet translated and lacks the name, tells it from an ordinary start.
+    if (/transient/i.test(action.lookup("polkit.message"))) {{
         return polkit.Result.NOT_HANDLED;
     }}
     var unit = String(action.lookup("unit"));
@@ -50,6 +56,19 @@ TARGET = f"""\
 [Unit]
 Description=Units that flip releases before systemd stops them
 RefuseManualStop=yes
+Wants={STARTER_SERVICE}
+"""
+# systemd cannot order stops alone, so the target's start, and thus flip's, would wait for every job
+# of an allowed unit. This second request merges with the waiting one, and lifts its ordering.
+STARTER = f"""\
+# {HEADER}
+[Unit]
+Description=Keep flip's start from waiting for the units that it controls
+DefaultDependencies=no
+StartLimitIntervalSec=0
+[Service]
+Type=oneshot
+ExecStart=systemctl start --no-block --job-mode=ignore-dependencies {ORDERING_TARGET}
 """
 # Undoes the sandbox of flip.service, which a script would inherit whatever its user is. The daemon
 # keeps its own user, so that its files keep their owner. It needs CAP_KILL to end a script that
@@ -115,12 +134,7 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
     :param unordered: the units that start after flip, so that ordering them would make a cycle.
     """
     units, device, script_users = permissions
-    found = {}
-    if units:
-        entries = (f"        {json.dumps(one)}: {json.dumps(units[one])}" for one in sorted(units))
-        table = "{\n" + ",\n".join(entries) + "\n    }"
-        found[POLKIT_RULE] = RULE.format(header=HEADER, user=json.dumps(user), units=table)
-        found[SYSTEMD / ORDERING_TARGET] = TARGET
+    found = _common_files(units, user) if units else {}
     for name in units.keys() - unordered:
         found[SYSTEMD / f"{name}.d" / DROP_IN] = f"# {HEADER}\n[Unit]\nBefore={ORDERING_TARGET}\n"
     if device is not None:
@@ -130,6 +144,16 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
         lines = _service_lines(permissions, sandboxed=service == SERVICES[0])
         found[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
     return found
+
+
+def _common_files(units: Mapping[str, tuple[str, ...]], user: str) -> dict[Path, str]:
+    entries = (f"        {json.dumps(name)}: {json.dumps(units[name])}" for name in sorted(units))
+    table = "{\n" + ",\n".join(entries) + "\n    }"
+    return {
+        POLKIT_RULE: RULE.format(header=HEADER, user=json.dumps(user), units=table),
+        SYSTEMD / STARTER_SERVICE: STARTER,
+        SYSTEMD / ORDERING_TARGET: TARGET,
+    }
 
 
 def _service_lines(permissions: Permissions, *, sandboxed: bool) -> Iterator[str]:
@@ -150,19 +174,42 @@ def install(root: Path, wanted: Mapping[Path, str]) -> None:
 
     :raises OSError: a file cannot be written.
     """
-    fixed = (root / one for one in (POLKIT_RULE, UDEV_RULE, SYSTEMD / ORDERING_TARGET))
+    paths = (POLKIT_RULE, UDEV_RULE, SYSTEMD / ORDERING_TARGET, SYSTEMD / STARTER_SERVICE)
+    fixed = (root / path for path in paths)
     present = {*filter(Path.exists, fixed), *(root / SYSTEMD).glob(f"*.d/{DROP_IN}")}
     obsolete = present - {root / path for path in wanted}
-    changed = {root / path: text for path, text in wanted.items() if _text(root / path) != text}
     for path in obsolete:
         path.unlink()
         if path.name == DROP_IN and not any(path.parent.iterdir()):
             path.parent.rmdir()
+    _write(root, wanted)
+
+
+def rewrite(root: Path) -> bool:
+    """Write the installed permissions for units as this version does; return True if that differs.
+
+    :raises OSError: a file cannot be read or written.
+    :raises ValueError: the polkit rule has been damaged.
+    """
+    rule = _text(root / POLKIT_RULE)
+    if not rule:
+        return False
+    units = read(root).units
+    user = re.search(r'var user = (".*");', rule)
+    if user is None or not units:
+        raise ValueError("the polkit rule names no user or no units")
+    return _write(root, _common_files(units, json.loads(user[1])))
+
+
+def _write(root: Path, wanted: Mapping[Path, str]) -> bool:
+    """Replace the files whose text differs, and return whether there were any."""
+    changed = {root / path: text for path, text in wanted.items() if _text(root / path) != text}
     for path, text in changed.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         new = path.with_name(f".{path.name}.new")
         new.write_text(text, encoding="utf-8")
         new.replace(path)
+    return bool(changed)
 
 
 def _text(path: Path) -> str:

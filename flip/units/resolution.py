@@ -7,9 +7,10 @@ from collections.abc import Collection, Iterable
 
 from flip.hooks.units import STATE
 from flip.unit_names import ORDERING_TARGET, is_template
-from flip.units.permissions import CONTROL, STOP
+from flip.units.permissions import CONTROL, STARTER_SERVICE, STOP
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
+OWN_UNITS = ("flip", "flip.service", ORDERING_TARGET, STARTER_SERVICE)  # up to any "@"
 # A unit that starts after one of these also starts after flip.
 AFTER_FLIP = frozenset(("flip.service", "multi-user.target", ORDERING_TARGET))
 
@@ -17,15 +18,14 @@ AFTER_FLIP = frozenset(("flip.service", "multi-user.target", ORDERING_TARGET))
 def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str, ...]], list[str]]:
     """Return the verbs that the hook needs, by the name that polkit sees, and the problems.
 
-    A unit that is not installed gets none: its aliases and triggers are unknown, and a permission
-    for a free name could be used to create a transient unit, which runs as root.
+    A unit that is not installed gets none, because its aliases and triggers are unknown.
     """
     verbs: dict[str, tuple[str, ...]] = {}
     problems = []
     for name, unit in systemd.show(names, "LoadState,Triggers,Accept").items():
         if unit["LoadState"] == "not-found":
             problems.append(f"{name} is not installed; install it, and run 'flip allow {name}'")
-        elif unit["Id"].partition("@")[0] in ("flip", "flip.service", ORDERING_TARGET):
+        elif unit["Id"].partition("@")[0] in OWN_UNITS:
             problems.append(f'{name} is flip\'s own unit; remove it from "units"')
         else:
             verbs[_general(unit["Id"], name)] = CONTROL

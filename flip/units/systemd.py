@@ -69,6 +69,12 @@ class Systemd(NamedTuple):
         if status:
             raise SystemdUnavailable(first_line(error))
 
+    def reload(self) -> None:
+        """Have systemd read all unit files again."""
+        status, _, error = self._run(("systemctl", "daemon-reload"))
+        if status:
+            raise SystemdUnavailable(first_line(error))
+
     def adopt(self, scope: str, description: str, pids: Collection[int]) -> None:
         """Move processes out of their units into a new scope, and wait until they are there."""
         method = (*MANAGER, f"{MANAGER[0]}.Manager", "StartTransientUnit", "ssa(sv)a(sa(sv))")

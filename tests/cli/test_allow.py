@@ -20,8 +20,9 @@ MOUNT = r"srv-my\x2ddb.mount"
 POLKIT = """
 var rule, polkit = {addRule: one => rule = one, Result: {YES: true, NOT_HANDLED: false}};
 %s
-console.log(JSON.stringify(%s.filter(([user, id, unit, verb]) => rule(
-    {id: "org.freedesktop.systemd1." + id, lookup: key => ({unit, verb})[key]}, {user}))));
+console.log(JSON.stringify(%s.filter(([user, id, unit, verb, message]) => rule(
+    {id: "org.freedesktop.systemd1." + id,
+     lookup: key => ({unit, verb, "polkit.message": message})[key]}, {user}))));
 """
 
 
@@ -88,7 +89,8 @@ class AllowTests(UnitsCase):
         assert_that(self.files(), empty())
 
     def test_missing_units_and_flip_itself_are_left_out(self):
-        self.allow("a.service", "missing.service", "flip.service", status=1)
+        self.systemd.install("flip-units.service")
+        self.allow("a.service", "missing.service", "flip.service", "flip-units.service", status=1)
         assert_that(self.allowed(), equal_to(["a.service"]))
 
     def test_bad_name_and_other_users_change_nothing(self):
@@ -127,6 +129,26 @@ class AllowTests(UnitsCase):
         script = POLKIT % ((self.root / permissions.POLKIT_RULE).read_text(), json.dumps(asked))
         answer = subprocess.check_output(["node", "-"], input=script, text=True)
         assert_that(json.loads(answer), equal_to(asked[: len(granted)]))
+
+    def test_rule_and_the_example_rule_refuse_a_transient_unit(self):
+        require("node")
+        self.systemd.install("worker@.service")
+        self.allow("worker@.service")
+        request = ["flip", "manage-units", "worker@transient.service", "start"]
+        ordinary = [*request, "Authentication is required to start '$(unit)'."]
+        transient = [*request, "Authentication is required to start transient unit '$(unit)'."]
+        example = Path(__file__).parents[2] / "etc/polkit/50-flip.rules"
+        for rule in (self.root / permissions.POLKIT_RULE, example):
+            script = POLKIT % (rule.read_text(), json.dumps([ordinary, transient]))
+            answer = subprocess.check_output(["node", "-"], input=script, text=True)
+            assert_that(json.loads(answer), equal_to([ordinary]), rule.name)
+
+    def test_every_start_of_the_target_is_freed_from_its_ordering(self):
+        self.allow("a.service")
+        target = self.files()["systemd/system/flip-units.target"]
+        starter = self.files()["systemd/system/flip-units.service"]
+        assert_that(target, contains_string("Wants=flip-units.service"))
+        assert_that(starter, contains_string("--job-mode=ignore-dependencies flip-units.target"))
 
     def test_units_stop_after_flip_unless_that_makes_a_cycle(self):
         self.systemd.set("b.service", After="c.service")

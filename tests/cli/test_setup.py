@@ -17,8 +17,10 @@ import flip
 import twisted
 from flip.cli.installation.setup import check_loadable, check_usable, write_caches
 from flip.errors import SetupFailed
+from flip.units.permissions import POLKIT_RULE
 from tests.cli.case import CommandCase
 from tests.required import require
+from tests.units.test_upgrade import CURRENT, install_earlier_files
 
 
 class RefusalTests(CommandCase):
@@ -108,6 +110,14 @@ class SetupTests(CommandCase):
         before = self.snapshot()
         assert_that(self.install(), equal_to(0))
         assert_that(self.snapshot(), equal_to(before))
+
+    def test_files_of_flip_allow_are_updated_or_the_setup_fails(self):
+        install_earlier_files(self.path)
+        rule = self.path / POLKIT_RULE
+        assert_that(self.install(), equal_to(0))
+        assert_that(rule.read_text(), equal_to(CURRENT[POLKIT_RULE]))
+        rule.write_text("damaged")
+        assert_that(self.install(), equal_to(1))
 
     def test_existing_files_become_readable_for_the_service_group(self):
         (self.path / "etc/flip").mkdir(parents=True)

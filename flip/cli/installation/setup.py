@@ -96,6 +96,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _install(root: Path, *, force: bool) -> None:
+    from flip.units.upgrade import upgrade
+
     if (root / PACKAGED_UNIT).exists():
         raise SetupFailed(
             f"{root / PACKAGED_UNIT} shows that a package provides the service. Use that"
@@ -123,6 +125,8 @@ def _install(root: Path, *, force: bool) -> None:
     if root == ROOT:
         write_caches(Path(sys.executable))
         check_loadable(Path(sys.executable), ACCOUNT)
+    if problem := upgrade(root):
+        raise SetupFailed(problem)
 
 
 def check_usable(command: Path) -> None:
