@@ -16,13 +16,16 @@ from flip.hooks.failure import FAILED, HookError
 from flip.unit_names import ORDERING_TARGET, RESTART, instance
 
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
-PROPERTIES = f"{STATE},Triggers,ConsistsOf,BoundBy,Before"
+PROPERTIES = f"{STATE},Triggers,Upholds,ConsistsOf,BoundBy,Before"
 FIRST_POLL, LONGEST_POLL = 0.01, 0.25  # seconds between two queries while a unit stops
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 # While its interface exists, `flip cutover` lists the units that stay with this host's VIPs.
 CUTOVER, SPARED = "/sys/class/net/flip-cutover", "/run/flip-cutover.units"
 UNKNOWN_COUNT = str(2**64 - 1)
+# An automount is left out, because its stop unmounts a file system that may still be in use.
+TRIGGER_TYPES = (".socket", ".timer", ".path", ".target")
+ALONE = "--job-mode=ignore-dependencies"  # the job neither waits for other units nor stops them
 
 TYPE_CHECKING = False  # importing `typing` would slow down every check
 if TYPE_CHECKING:
@@ -60,6 +63,13 @@ class Unit:
     def parts(self) -> list[str]:
         """The units that systemd stops with this one, but perhaps after it."""
         return [*self.names("ConsistsOf"), *self.names("BoundBy")]
+
+    @property
+    def activates(self) -> list[str]:
+        """The units that this one, if it is a trigger, may start at any time."""
+        if not self.name.endswith(TRIGGER_TYPES):
+            return []
+        return [*self.names("Triggers"), *self.names("Upholds")]
 
     @property
     def busy(self) -> bool:
@@ -117,9 +127,10 @@ def run(steps: Steps[T]) -> T:
     try:
         command = next(steps)
         while True:
-            command = steps.send(
-                _await_stop(command[-1]) if command[0] == "stop" else systemctl(*command)
-            )
+            if command[0] == "stop" and ALONE not in command:
+                command = steps.send(_await_stop(command[-1]))
+            else:
+                command = steps.send(systemctl(*command))
     except StopIteration as end:
         result: T = end.value
         return result
@@ -141,8 +152,11 @@ def start(names: list[str]) -> Steps[None]:
     """
     units = yield from states(names)
     first = next((at for at, unit in enumerate(units) if not unit.active), len(units))
-    yield from stop([unit.name for unit in units[first + 1 :] if not unit.stopped])
-    for unit in units[first:]:
+    later = [unit.name for unit in units[first + 1 :] if not unit.stopped]
+    triggers = [unit for unit in units[:first] if set(unit.activates).intersection(later)]
+    yield from _stop_triggers(triggers)
+    yield from stop(later)
+    for unit in (*triggers, *units[first:]):
         if unit["ActiveState"] == "failed":
             yield "reset-failed", "--", unit.name  # or its start limit may refuse the job
         status, output = yield "start", "--", unit.name
@@ -154,7 +168,8 @@ def start(names: list[str]) -> Steps[None]:
 def stop(names: list[str]) -> Steps[None]:
     """Stop the units in reverse order, up to the first that does not stop.
 
-    A timer, socket or path unit is followed by the unit that it triggers, which may still run.
+    Triggers stop before all others. At its place in the order, each is stopped again with the units
+    that depend on it, and is followed by the unit that it triggers, which may still run.
     """
     try:
         units = yield from states(names)
@@ -162,14 +177,33 @@ def stop(names: list[str]) -> Steps[None]:
         if os.path.isdir(BOOTED):
             raise
         return  # without systemd, no unit can be active
+    triggers = [unit for unit in units if unit.activates and not unit.stopped]
+    yield from _stop_triggers(triggers)
     for unit in reversed(units):
-        for name in (unit.name, *unit.names("Triggers")):
-            if (yield from _remains(name)) is None:
-                continue  # a node without the permission can thus drop its claim
-            status, output = yield "stop", "--", name
-            if (left := (yield from _remains(name))) is not None:
-                why = first_line(output) if status else f"{left}; see journalctl -u '{left.name}'"
-                raise HookError(f"cannot stop {name}: {why}")
+        # Stopped units get no job, so that a node without the permission can drop its claim.
+        if unit in triggers or (yield from _remains(unit.name)):
+            yield from _stop_unit(unit.name)
+        for name in unit.names("Triggers"):
+            if (yield from _remains(name)):
+                yield from _stop_unit(name)
+    for unit in (yield from states(names)):
+        if not unit.stopped:
+            raise HookError(f"{unit.name} was started again; see journalctl -u '{unit.name}'")
+
+
+def _stop_triggers(triggers: list[Unit]) -> Steps[None]:
+    """Stop triggers, but not yet the services that require them."""
+    for trigger in reversed(triggers):
+        status, output = yield "stop", ALONE, "--", trigger.name
+        if status and (yield from states([trigger.name]))[0].active:
+            raise HookError(f"cannot stop {trigger.name}: {first_line(output)}")
+
+
+def _stop_unit(name: str) -> Steps[None]:
+    status, output = yield "stop", "--", name
+    if (left := (yield from _remains(name))) is not None:
+        why = first_line(output) if status else f"{left}; see journalctl -u '{left.name}'"
+        raise HookError(f"cannot stop {name}: {why}")
 
 
 def _remains(name: str) -> Steps[Unit | None]:
@@ -202,7 +236,7 @@ def _overtake_shutdown(units: list[Unit]) -> None:
         if unit.busy and unit["ActiveState"] != "deactivating":
             later = [one for one in unit.names("Before") if one != "flip.service"]
             if not any(one["ActiveState"] == "deactivating" for one in show(later)):
-                systemctl("stop", "--no-block", "--job-mode=ignore-dependencies", "--", unit.name)
+                systemctl("stop", "--no-block", ALONE, "--", unit.name)
 
 
 def check(names: list[str]) -> Steps[None]:

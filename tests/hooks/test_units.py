@@ -31,6 +31,10 @@ class HookTests(SynchronousTestCase):
     def activate(self):
         self.systemd.install(*STACK, ActiveState="active")
 
+    def install_trigger(self, name, **properties):
+        self.systemd.install(name, ActiveState="active", **properties)
+        self.systemd.on("overtake", name, ActiveState="inactive")
+
     def test_units_start_in_order_and_stop_in_reverse(self):
         results = [self.hook(event) for event in ("alive", "alive", "check", "down", "check")]
         assert_that(results, equal_to([(0, STARTS), (0, []), (0, []), (0, STOPS), (1, [])]))
@@ -70,10 +74,54 @@ class HookTests(SynchronousTestCase):
         assert_that(self.hook("down", *STACK, "missing.service"), equal_to((0, [])))
 
     def test_timer_is_followed_by_its_job(self):
-        self.systemd.install("t.timer", ActiveState="active", Triggers=r'"a\\x2db.service"')
+        self.install_trigger("t.timer", Triggers=r'"a\\x2db.service"')
         self.systemd.install(r"a\x2db.service", ActiveState="activating")
-        expected = ["stop t.timer", r"stop a\x2db.service"]
+        expected = ["stop t.timer", "stop t.timer", r"stop a\x2db.service"]
         assert_that(self.hook("down", "t.timer"), equal_to((0, expected)))
+
+    def test_trigger_stops_first_wherever_it_is_listed(self):
+        triggers = {
+            "t.socket": {"Triggers": "b.service"},
+            "t.timer": {"Triggers": "unlisted.service"},
+            "t.path": {"Triggers": "c.service"},
+            "t.target": {"Upholds": "c.service"},
+        }
+        for position, (name, properties) in enumerate(triggers.items()):
+            self.activate()
+            self.install_trigger(name, **properties)
+            status, jobs = self.hook("down", *STACK[:position], name, *STACK[position:])
+            assert_that((status, jobs[0]), equal_to((0, f"stop {name}")))
+            assert_that([job for job in jobs if name not in job], equal_to(STOPS))
+
+    def test_service_keeps_running_if_its_trigger_does_not_stop(self):
+        self.activate()
+        self.install_trigger("t.socket", Triggers="c.service")
+        self.systemd.on("overtake", "t.socket", Fails=1)
+        assert_that(self.hook("down", "t.socket", *STACK), equal_to((1, ["stop t.socket"])))
+        assert_that(sys.stderr.getvalue(), equal_to("cannot stop t.socket: Access denied\n"))
+
+    def test_automount_keeps_its_place_because_its_stop_unmounts(self):
+        self.activate()
+        self.install_trigger("a.automount", Triggers="a.mount")
+        expected = [*STOPS, "stop a.automount"]
+        assert_that(self.hook("down", "a.automount", *STACK), equal_to((0, expected)))
+
+    def test_repair_suspends_the_trigger_of_a_later_unit(self):
+        self.activate()
+        self.install_trigger("t.socket", Triggers="c.service")
+        self.systemd.set("b.service", ActiveState="inactive")
+        expected = ["stop t.socket", "stop c.service", "start t.socket", *STARTS[1:]]
+        assert_that(self.hook("alive", "t.socket", *STACK), equal_to((0, expected)))
+
+    def test_release_fails_if_a_stopped_unit_has_been_started_again(self):
+        def sleep(seconds):
+            self.systemd.install("a.mount")
+            self.systemd.set("c.service", ActiveState="active")
+
+        self.activate()
+        self.systemd.on("stop", "a.mount", ActiveState="deactivating")
+        self.patch(units.time, "sleep", sleep)
+        assert_that(self.hook("down"), equal_to((1, STOPS)))
 
     def test_stop_waits_for_the_job(self):
         self.activate()
