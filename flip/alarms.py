@@ -96,6 +96,7 @@ class AlarmCode(enum.StrEnum):
     PAUSED = "paused", WARNING, "Run 'flip resume' on that node when your work is done"
     QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"
     RELEASE_FAILED = "release-failed", WARNING, "Fix the down hook, then run 'flip retry'"
+    SHUTDOWN_UNCLEAN = "shutdown-unclean", CRITICAL, "Stop the resource, or power off this host"
 
     # The loss of one more host
     NO_STANDBY = "no-standby", WARNING, "Restore a standby before you stop a host"

@@ -72,9 +72,20 @@ class Unit:
         return [*self.names("Triggers"), *self.names("Upholds")]
 
     @property
+    def followers(self) -> list[str]:
+        """The units that start after this one and stop before it, except for flip's own."""
+        own = ("flip.service", "flip@")
+        return [name for name in self.names("Before") if not name.startswith(own)]
+
+    @property
+    def stopping(self) -> bool:
+        """True if a stop has begun, so that the unit's stop timeout applies."""
+        return self["ActiveState"] == "deactivating"
+
+    @property
     def busy(self) -> bool:
         """True if systemd has a job for the unit, or is stopping it."""
-        return self["Job"] not in ("", "0") or self["ActiveState"] == "deactivating"
+        return self["Job"] not in ("", "0") or self.stopping
 
     @property
     def active(self) -> bool:
@@ -214,7 +225,10 @@ def _remains(name: str) -> Steps[Unit | None]:
 
 
 def _await_stop(name: str) -> tuple[int, str]:
-    """Do what `systemctl stop` does, but also wait for the parts, and work during a shutdown."""
+    """Do what `systemctl stop` does, but also wait for the parts, and work during a shutdown.
+
+    After a refusal, wait only while a stop is running. A queued job may be waiting for flip's exit.
+    """
     names, delay = [name, *show([name])[0].parts, ORDERING_TARGET], FIRST_POLL
     result = systemctl("stop", "--no-block", "--", name)
     while True:
@@ -222,21 +236,40 @@ def _await_stop(name: str) -> tuple[int, str]:
         if not any(unit.busy for unit in units):
             return result
         if target.busy:
-            _overtake_shutdown(units)
+            result = _overtake_shutdown(units) or result
+        refused = result[0] != 0
+        if refused and not _stop_is_running(units):
+            return result
         time.sleep(delay)
         delay = min(1.5 * delay, LONGEST_POLL)
 
 
-def _overtake_shutdown(units: list[Unit]) -> None:
+def _overtake_shutdown(units: list[Unit]) -> tuple[int, str] | None:
     """Start the stop jobs that a shutdown of the host holds back until flip has exited.
 
     A job still waits for a later unit that is stopping by itself, such as a user of a mount.
+
+    :returns: the best result of systemctl, or None if no job was due.
     """
+    results = []
     for unit in units:
-        if unit.busy and unit["ActiveState"] != "deactivating":
-            later = [one for one in unit.names("Before") if one != "flip.service"]
-            if not any(one["ActiveState"] == "deactivating" for one in show(later)):
-                systemctl("stop", "--no-block", ALONE, "--", unit.name)
+        queued = unit.busy and not unit.stopping
+        if queued and not any(later.stopping for later in show(unit.followers)):
+            results.append(systemctl("stop", "--no-block", ALONE, "--", unit.name))
+    return min(results, key=lambda result: result[0] != 0, default=None)
+
+
+def _stop_is_running(units: list[Unit]) -> bool:
+    """Return whether one of the units is stopping, or any unit that their jobs wait for."""
+    pending = {unit.name for unit in units}
+    seen: set[str] = set()
+    while pending:
+        busy = [unit for unit in show(sorted(pending)) if unit.busy]
+        if any(unit.stopping for unit in busy):
+            return True
+        seen |= pending
+        pending = {name for unit in busy for name in unit.followers} - seen
+    return False
 
 
 def check(names: list[str]) -> Steps[None]:

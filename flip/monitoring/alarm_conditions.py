@@ -10,6 +10,7 @@ from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
 from flip.monitoring import address_status, lease_status
 from flip.monitoring.parts import NodeParts
+from flip.reconciler.shutdown import RetryPolicy
 from flip.wire.claims import Phase
 
 RELEASE_FAILURES = 3  # consecutive failures of a `down` hook that raise an alarm
@@ -82,6 +83,13 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _releases(node: NodeParts) -> Iterator[Alarm]:
+    shutdown = node.shutdown
+    if shutdown is not None and shutdown.policy is RetryPolicy.HOST_STOPPING and shutdown.failing:
+        message = (
+            "a release fails while the host is shutting down, so this node is about to exit"
+            " although the resource may still be active"
+        )
+        yield Alarm(AlarmCode.SHUTDOWN_UNCLEAN, message)
     for (name, datum), error in node.reconciler.orphaned.errors.items():
         cause = f"left over from an earlier configuration; {error}"
         yield _release_failed(name, datum, cause, "it may still be active here")

@@ -14,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
+from flip.alarms import Severity
 from flip.monitoring.status import status
 from flip.monitoring.systemd_reporter import SystemdReporter
 from flip.reconciler.shutdown import RetryPolicy
@@ -196,3 +197,14 @@ class FailingHookTests(ShutdownTestCase):
             owner = self.leave(fault, exclusive=True, hook_timeout=4000)
             self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
             assert_that(self.seconds_until_exit(owner), close_to(4, 0.5))
+
+    def test_failed_release_is_critical_once_the_host_is_shutting_down(self):
+        def critical():
+            alarms = self.node.parts.alarms.active()
+            return [alarm.code for alarm in alarms if alarm.code.severity is Severity.CRITICAL]
+
+        self.leave("failing", exclusive=True, hook_timeout=4000)
+        self.world.run(1)
+        assert_that(critical(), equal_to([]))
+        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        assert_that(critical(), equal_to(["shutdown-unclean"]))

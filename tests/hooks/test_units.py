@@ -154,6 +154,43 @@ class HookTests(SynchronousTestCase):
         assert_that(self.hook("down", "a.mount"), equal_to((0, [])))
         assert_that(seen, equal_to([["stop a.mount"]] * 2))
 
+    def hold_back_stop(self):
+        """Begin a shutdown, in which the stop job of a.mount waits for flip and for b.service."""
+        self.systemd.install("flip.service", "flip@a.service", ActiveState="deactivating", Job=6)
+        self.systemd.install(
+            ORDERING_TARGET, ActiveState="active", Job=7, Before="flip.service flip@a.service"
+        )
+        self.systemd.set(
+            "a.mount", ActiveState="active", Job=8, Before=f"{ORDERING_TARGET} b.service"
+        )
+        self.systemd.on("stop", "a.mount", Fails=1)
+        self.systemd.on("overtake", "a.mount", Fails=1)
+        self.patch(units.time, "sleep", lambda _: self.fail("the hook waits for a refused stop"))
+
+    def test_refused_stop_fails_during_a_shutdown(self):
+        self.hold_back_stop()
+        assert_that(self.hook("down", "a.mount")[0], equal_to(1))
+        assert_that(sys.stderr.getvalue(), equal_to("cannot stop a.mount: Access denied\n"))
+
+    def test_accepted_stop_fails_if_it_may_not_overtake_the_shutdown(self):
+        self.hold_back_stop()
+        self.systemd.on("stop", "a.mount")
+        assert_that(self.hook("down", "a.mount")[0], equal_to(1))
+
+    def test_refused_stop_does_not_wait_for_a_start(self):
+        self.hold_back_stop()
+        self.systemd.install(ORDERING_TARGET, ActiveState="active")
+        self.systemd.set("a.mount", ActiveState="activating")
+        assert_that(self.hook("down", "a.mount")[0], equal_to(1))
+
+    def test_running_stop_is_awaited_despite_a_refusal(self):
+        for stopping in STACK:
+            self.hold_back_stop()
+            self.systemd.set("b.service", ActiveState="active", Job=9, Before="c.service")
+            self.systemd.set(stopping, ActiveState="deactivating")
+            self.patch(units.time, "sleep", lambda _: self.systemd.install(*STACK))
+            assert_that(self.hook("down", "a.mount")[0], equal_to(0), stopping)
+
     def test_unknown_state_fails_a_release_only_where_systemd_runs(self):
         self.systemd.break_down()
         for booted, status in ((os.curdir, 1), (self.mktemp(), 0)):
