@@ -32,6 +32,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch
 from flip.reconfiguration.reload import MissingPrograms, Reload
+from flip.units.findings import CrashSourceFactory
 from flip.wire.seal import Cipher, Ciphers
 
 if TYPE_CHECKING:
@@ -69,6 +70,7 @@ class NodeEnvironment:
     history: RevisionHistory | None = None
     left_armed: Callable[[Config], bool] = lambda config: False
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
+    crash_source: CrashSourceFactory | None = None
 
 
 class ReconfigurableNode(Node):
@@ -119,6 +121,7 @@ class ReconfigurableNode(Node):
             ticket=ticket,
             is_local=env.host.has_address,
             surveyor=partial(env.in_thread, env.host.units),
+            crash_source=env.crash_source,
         )
 
     @property

@@ -57,6 +57,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy
 from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
+from flip.units.findings import CrashObserver, CrashSource
 from flip.web.service import WebService
 from flip.wire.seal import stretch
 
@@ -136,6 +137,7 @@ class Daemon(MultiService):
             failed=self._fail,
             history=history,
             switching=self._switching,
+            crash_source=partial(_crash_source, reactor),
         )
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
         restart = ProcessRestart(
@@ -365,6 +367,14 @@ def _echo(reactor: Any) -> Echo:
     from flip.membership.ping import Pinger
 
     return Pinger(reactor, random.SystemRandom())
+
+
+def _crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:
+    """Return a listener on the system bus, imported lazily."""
+    from flip.units.bus import system_socket
+    from flip.units.crashes import CrashListener
+
+    return CrashListener(reactor, system_socket(os.environ), crashed)
 
 
 def _data_points(config: Config) -> int:

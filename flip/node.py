@@ -53,6 +53,7 @@ from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.state_hooks import StateHooks
+from flip.units.findings import CrashSourceFactory
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 
@@ -77,6 +78,7 @@ class Node(OrderedService):
     :param ticket: from the previous run, if it ended in a graceful restart.
     :param is_local: returns whether this host has an IP address.
     :param surveyor: examines the host's systemd units.
+    :param crash_source: makes the listener for units that systemd restarts after a failure.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -103,6 +105,7 @@ class Node(OrderedService):
         ticket: RestartTicket | None = None,
         is_local: Callable[[str], bool] = lambda ip: False,
         surveyor: Surveyor | None = None,
+        crash_source: CrashSourceFactory | None = None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -120,6 +123,7 @@ class Node(OrderedService):
         self._consensus_state = consensus_state
         self._guard = guard
         self._prober = prober
+        self._crash_source = crash_source
         self._kernel, self._is_local, self._surveyor = kernel, is_local, surveyor
         self._ticket, self._muted = ticket, ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
@@ -173,7 +177,14 @@ class Node(OrderedService):
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(parts)
         self._addresses.conflicts_changed = reporter.soon
-        units = UnitWatch(self._config, self.reactor, reconciler, self._surveyor, self._is_local)
+        units = UnitWatch(
+            self._config,
+            self.reactor,
+            reconciler,
+            self._surveyor,
+            self._is_local,
+            self._crash_source,
+        )
         parts.units = units
         ticket = self._ticket or RestartTicket(deadline=0.0)
         adopted = parts.adopted and not ticket.unsure

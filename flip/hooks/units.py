@@ -16,7 +16,8 @@ from flip.hooks.failure import FAILED, HookError
 from flip.unit_names import ORDERING_TARGET, RESTART, instance
 
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
-PROPERTIES = f"{STATE},Triggers,Upholds,ConsistsOf,BoundBy,Before"
+RESTART_RULES = "Restart,RestartForceExitStatus"
+PROPERTIES = f"{STATE},{RESTART_RULES},Triggers,Upholds,ConsistsOf,BoundBy,Before"
 FIRST_POLL, LONGEST_POLL = 0.01, 0.25  # seconds between two queries while a unit stops
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
@@ -91,6 +92,17 @@ class Unit:
     def active(self) -> bool:
         """True if the unit has started, and is not stopping or waiting for a restart."""
         return self["ActiveState"] in ("active", "reloading", "refreshing")
+
+    @property
+    def recycles(self) -> bool:
+        """True if systemd may restart the unit after a clean exit."""
+        return self["Restart"] in ("always", "on-success") or bool(self["RestartForceExitStatus"])
+
+    @property
+    def between_runs(self) -> bool:
+        """True if the unit is stopping, starting or waiting for its restart, without a failure."""
+        changing = self.busy or self["ActiveState"] == "activating"
+        return changing and self["Result"] in ("success", "")
 
     @property
     def stopped(self) -> bool:
@@ -286,6 +298,8 @@ def check(names: list[str]) -> Steps[None]:
 
 
 def _require_active(units: list[Unit]) -> None:
+    if any(unit.recycles for unit in units):  # its restart extends to the units that require it
+        units = [unit for unit in units if not unit.between_runs]
     if inactive := [str(unit) for unit in units if not unit.active]:
         raise HookError("; ".join(inactive))
 

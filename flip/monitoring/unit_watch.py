@@ -12,11 +12,12 @@ from twisted.python.failure import Failure
 from flip.alarms import Alarm, AlarmCode
 from flip.config import ConfigSource, System
 from flip.log import Logger, few
+from flip.monitoring.unit_restarts import RestartHistory, UnitRestarts
 from flip.process.memories import Memory
 from flip.reconciler.reconciler import Reconciler
 from flip.timers import Timers
 from flip.unit_names import instance
-from flip.units.findings import Survey, UnitFault
+from flip.units.findings import CrashSourceFactory, Survey, UnitFault
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause
 
@@ -36,6 +37,7 @@ class UnitsMemory(Memory, frozen=True):
     faults: dict[str, UnitFault] = {}  # noqa: RUF012
     strays: dict[str, list[str]] = {}  # noqa: RUF012
     excluded: tuple[str, ...] = ()
+    restarts: dict[str, RestartHistory] = {}  # noqa: RUF012
 
 
 def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
@@ -68,12 +70,14 @@ class UnitWatch:
         reconciler: Reconciler,
         surveyor: Surveyor | None,
         is_local: Callable[[str], bool],
+        crash_source: CrashSourceFactory | None = None,
     ) -> None:
         self._config = config
         self._clock = clock
         self._reconciler = reconciler
         self._surveyor = surveyor
         self._is_local = is_local
+        self._restarts = UnitRestarts(clock, reconciler, crash_source)
         self._timers = Timers(clock)
         self._systems: list[System] = []
         self._survey: Survey | None = None
@@ -104,16 +108,20 @@ class UnitWatch:
     def stop(self) -> None:
         """Stop surveying, and ignore a pending result."""
         self._timers.stop()
+        self._restarts.stop()
 
     def memory(self) -> UnitsMemory:
         """Return the state for the next run."""
         faults = {} if self._survey is None else dict(self._survey.faults)
-        return UnitsMemory(faults, self._strays, tuple(sorted(self._excluded)))
+        return UnitsMemory(
+            faults, self._strays, tuple(sorted(self._excluded)), restarts=self._restarts.histories
+        )
 
     def resume(self, memory: UnitsMemory) -> None:
         """Keep the previous run's findings until the first survey has ended."""
         self._survey, self._excluded = Survey(memory.faults), frozenset(memory.excluded)
         self._strays = memory.strays
+        self._restarts.histories = memory.restarts
         self._suspects = {unit for units in memory.strays.values() for unit in units}
 
     def alarms(self) -> Iterator[Alarm]:
@@ -128,6 +136,7 @@ class UnitWatch:
                 message = f"{name}: {few(strays)} runs on this host, which is not its owner"
                 action = f"Run as root: systemctl stop {shlex.join(reversed(strays[:32]))}"
                 yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
+        yield from self._restarts.alarms()
 
     def stray_points(self) -> Iterator[tuple[str, str]]:
         """Yield the system and the data point of each stray."""
@@ -179,6 +188,8 @@ class UnitWatch:
             frozenset(one.name for one in systems if excludes(survey, one, self._reconciler))
         )
         self._find_strays(survey)
+        if survey.running is not None:
+            self._restarts.surveyed(survey.restarting)
 
     def _exclude(self, names: frozenset[str]) -> None:
         eligibility, before, self._excluded = self._reconciler.eligibility, self._excluded, names

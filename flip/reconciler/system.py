@@ -249,6 +249,10 @@ class SystemReconciler:
                 holding.again = True
                 self.mark((datum,))
 
+    def crashed(self, datum: str, reason: str) -> None:
+        """Handle the failure of a held data point's unit, which systemd is about to restart."""
+        self._verifier.crashed(datum, reason)
+
     def pause(self, paused: bool) -> None:
         """Stop or continue verifying and repairing the services of the held data points."""
         if paused == self._resource_table.paused:

@@ -156,6 +156,18 @@ class Verification:
         if running is not None:
             running.cancel()
 
+    def crashed(self, datum: str, reason: str) -> None:
+        """Treat the crash of a unit as a failed verification, unless one has found it already."""
+        holding = self._resource_table.holdings[datum]
+        if self._resource_table.paused or holding.missing:
+            return
+        self.end(datum)
+        holding.repair = ServiceRepair.START
+        holding.again = holding.missing = True
+        self._report_missing(datum, reason, holding.repair)
+        self._quarantine.lost(datum)
+        self._due.mark((datum,))
+
     def may_be_kept(self, holding: Holding) -> bool:
         """Return whether verification can replace `alive` for a resource from a previous run.
 

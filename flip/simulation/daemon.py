@@ -25,6 +25,7 @@ from flip.simulation.host import SimulatedHost, found_hooks
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
+from flip.simulation.services import SimulatedCrashSource
 from flip.wire.seal import stretch
 
 
@@ -64,6 +65,7 @@ class SimulatedNode(ReconfigurableNode):
             echo=lambda: SimulatedEcho(reactor, world.network, random.Random(f"{seed} echo")),
             failed=machine.stop,
             ciphers=world.ciphers,
+            crash_source=partial(SimulatedCrashSource, machine.services, reactor),
         )
         super().__init__(environment, loaded, stored, machine.ticket)
         machine.ticket = None

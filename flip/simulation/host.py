@@ -25,8 +25,9 @@ from flip.programs.hooks import OWN, missing_hook, wanted_programs, with_built_i
 from flip.reconfiguration.inspection import interfaces_of
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
+from flip.simulation.services import UnitState
 from flip.simulation.watchdog import DEVICE, WatchdogHandle
-from flip.units.findings import Survey, UnitFault
+from flip.units.findings import RestartingUnit, Survey, UnitFault
 
 PATH = "/etc/flip/flip.json"
 STATE = Path("/var/lib/flip")
@@ -117,6 +118,11 @@ class SimulatedHost:
         return Survey(
             {one: UnitFault(f"{one} is not installed", "Install it", True) for one in lacking},
             frozenset(name for name, unit in machine.services.units.items() if unit.runs),
+            restarting={
+                name: RestartingUnit(name, unit.restarts, unit.state is UnitState.ACTIVE)
+                for name, unit in machine.services.units.items()
+                if unit.restart_delay is not None
+            },
         )
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:

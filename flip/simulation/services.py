@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import enum
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from flip.programs.call import HookCall
 from flip.simulation.clock import Clock
 from flip.simulation.distributions import Uniform
 from flip.simulation.placement import Point
+from flip.simulation.reactor import VirtualReactor
+from flip.units.findings import CrashObserver
 
 JOB_TIME = Uniform(0.001, 0.004)  # seconds for a start or a stop that no fault slows down
 
@@ -39,6 +41,8 @@ class SimulatedUnit:
     :ivar point: the data point for which flip runs it; None if it is stopped or a stray.
     :ivar stack: all units of that data point, in the order in which they start.
     :ivar job: the verb of the queued or running job, whose results go to `waiting`.
+    :ivar restart_delay: the `RestartSec=` of a unit with `Restart=always`; otherwise None.
+    :ivar result: how its last run ended, until systemd restarts it.
     """
 
     name: str
@@ -50,6 +54,9 @@ class SimulatedUnit:
     job: str | None = None
     waiting: list[Reply] = field(default_factory=list)
     changes: int = 0
+    restart_delay: float | None = None
+    restarts: int = 0
+    result: str = "success"
 
     @property
     def runs(self) -> bool:
@@ -70,6 +77,7 @@ class Services:
     :ivar failing: the (verb, unit) pairs whose jobs fail.
     :ivar slow: the seconds that the jobs of some (verb, unit) pairs take.
     :ivar boots: the number of power losses.
+    :ivar crash_observer: that of the latest process to listen.
     """
 
     def __init__(
@@ -82,6 +90,7 @@ class Services:
         self.failing: set[tuple[str, str]] = set()
         self.slow: dict[tuple[str, str], float] = {}
         self.boots = 0
+        self.crash_observer: CrashObserver = lambda service, result: None
         self._clock = clock
         self._rng = rng
         self._changed = changed
@@ -197,6 +206,7 @@ class Services:
         """Change a unit's state, and notify the host."""
         before = unit.point
         unit.state, unit.leftover, unit.hung = state, leftover, False
+        unit.result = "success"
         unit.changes += 1
         if call is not None and state is UnitState.ACTIVATING:
             unit.point, unit.stack = (call.system, call.datum), stack
@@ -209,6 +219,25 @@ class Services:
         for unit in units:
             if unit.state is UnitState.ACTIVE:
                 self.set(unit, UnitState.FAILED)
+
+    def end_run(self, unit: SimulatedUnit, result: str) -> None:
+        """End the process of an active unit with `Restart=always`, and restart it later."""
+        if unit.state is not UnitState.ACTIVE or unit.restart_delay is None:
+            return
+        self.set(unit, UnitState.ACTIVATING)
+        unit.result = result
+        number = unit.changes
+
+        def restart() -> bool:
+            if unit.changes != number:
+                return False
+            unit.restarts += 1
+            self._begin(unit, "start", UnitState.ACTIVATING)
+            return True
+
+        self._clock.after(unit.restart_delay, restart)
+        if result != "success":
+            self.crash_observer(unit.name, result)
 
     def hang(self, unit: SimulatedUnit) -> None:
         """Make an active unit stop working, which systemd does not notice."""
@@ -226,9 +255,27 @@ class Services:
                 self.set(unit, UnitState.INACTIVE)
 
 
+class SimulatedCrashSource:
+    """The `CrashSource` of one process."""
+
+    def __init__(self, services: Services, reactor: VirtualReactor, crashed: CrashObserver) -> None:
+        self._reactor = reactor
+        self._crashed = crashed
+        self._watched: Collection[str] = ()
+        services.crash_observer = self._signal
+
+    def watch(self, services: Collection[str]) -> None:
+        self._watched = services
+
+    def _signal(self, service: str, result: str) -> None:
+        if service in self._watched:
+            self._reactor.deliver(lambda: self._crashed(service, result))
+
+
 def _shown(unit: SimulatedUnit) -> str:
-    result = "exit-code" if unit.state is UnitState.FAILED else "success"
+    result = "exit-code" if unit.state is UnitState.FAILED else unit.result
     return (
         f"LoadState=loaded\nActiveState={unit.state.value}\nResult={result}\n"
         f"Job={unit.changes if unit.job else ''}\nTasksCurrent={int(unit.runs)}\n"
+        f"Restart={'no' if unit.restart_delay is None else 'always'}\n"
     )

@@ -1,9 +1,9 @@
-"""The result of a survey of a host's units."""
+"""What a node learns about its host's units: the result of a survey, and crashes."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Mapping
+from typing import NamedTuple, Protocol
 
 from flip.alarms import with_remedy
 from flip.config import System
@@ -24,15 +24,40 @@ class UnitFault(NamedTuple):
         return with_remedy(self.message, self.remedy)
 
 
+class RestartingUnit(NamedTuple):
+    """A service that systemd restarts by itself.
+
+    :ivar id: its real name; the configuration may list an alias.
+    :ivar restarts: the automatic ones since its last start by a command.
+    """
+
+    id: str
+    restarts: int
+    active: bool
+
+
+class CrashSource(Protocol):
+    """Tells a `CrashObserver` when systemd is about to restart a service that has failed."""
+
+    def watch(self, services: Collection[str]) -> None:
+        """Set the services to report. Call this periodically, and with none to stop."""
+
+
+CrashObserver = Callable[[str, str], None]  # receives a service's real name and its `Result`
+CrashSourceFactory = Callable[[CrashObserver], CrashSource]
+
+
 class Survey(NamedTuple):
     """The units of some systems on one host.
 
     :ivar faults: by unit, as the configuration names it.
     :ivar running: the units and instances that have not stopped; None if systemd did not answer.
+    :ivar restarting: the units and instances that have `Restart=`.
     """
 
     faults: Mapping[str, UnitFault] = {}
     running: frozenset[str] | None = frozenset()
+    restarting: Mapping[str, RestartingUnit] = {}
 
     def faults_of(self, system: System) -> list[UnitFault]:
         """Return the distinct faults of a system's units."""

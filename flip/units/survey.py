@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 
 from flip.config import System
 from flip.errors import SystemdUnavailable
-from flip.hooks.units import STATE, Unit
+from flip.hooks.units import RESTART_RULES, STATE, Unit
 from flip.unit_names import instance, is_template
-from flip.units.findings import Survey, UnitFault
+from flip.units.findings import RestartingUnit, Survey, UnitFault
 from flip.units.systemd import Systemd
 
 
@@ -18,7 +18,7 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     """Survey the units of some systems, with one query unless `permissions` are wanted too."""
     names = [name for system in systems for name in system.units]
     try:
-        units = systemd.show(names, STATE, instances=True)
+        units = systemd.show(names, f"{STATE},{RESTART_RULES},NRestarts", instances=True)
         faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
         for system in systems if permissions else ():
             faults |= _denials(systemd, system, [one for one in system.units if one not in faults])
@@ -26,7 +26,16 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
         remedy = 'Check systemd and D-Bus; without them, replace "units" with hooks'
         fault = UnitFault(f"systemd cannot be queried: {error.details}", remedy)
         return Survey(dict.fromkeys(names, fault), None)
-    return Survey(faults, frozenset(name for name, unit in units.items() if not unit.stopped))
+    running = frozenset(name for name, unit in units.items() if not unit.stopped)
+    return Survey(faults, running, restarting=_restarting(units))
+
+
+def _restarting(units: dict[str, Unit]) -> dict[str, RestartingUnit]:
+    return {
+        name: RestartingUnit(unit["Id"], int(unit["NRestarts"] or 0), unit.active)
+        for name, unit in units.items()
+        if unit.recycles or unit["Restart"] not in ("", "no")
+    }
 
 
 def _load_fault(unit: Unit) -> UnitFault | None:

@@ -67,8 +67,14 @@ class SurveyTests(UnitsCase):
         self.systemd.install("w@b.service", "v@c.mount", ActiveState="active")
         systems = self.configure("v@.mount", "w@.service", data="abc")
         found = survey(Systemd(), systems, permissions=False)
-        assert_that(found, equal_to(({}, {"w@b.service", "v@c.mount"})))
+        assert_that((found.faults, found.running), equal_to(({}, {"w@b.service", "v@c.mount"})))
         assert_that(self.systemd.queries, equal_to([("systemctl", None)]))
+
+    def test_units_that_systemd_restarts_are_listed_with_their_real_names(self):
+        self.systemd.install("a.service", Id="real.service", Restart="on-failure", NRestarts=4)
+        self.systemd.install("b.service", Restart="no", NRestarts=0)
+        found = survey(Systemd(), self.configure("a.service", "b.service"), permissions=False)
+        assert_that(found.restarting, equal_to({"a.service": ("real.service", 4, False)}))
 
     def test_silent_systemd_is_a_fault_of_every_unit(self):
         self.systemd.break_down()

@@ -1,0 +1,143 @@
+"""Listens to systemd for services that it restarts after a failure.
+
+A query cannot find these: systemd clears `Result` and the exit status with the next start, by
+default after 100 ms, and `NRestarts` also counts clean exits. flip's user may not read the journal.
+"""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Callable, Collection
+from typing import Any
+
+from twisted.internet.endpoints import UNIXClientEndpoint, connectProtocol
+from twisted.internet.protocol import connectionDone
+from twisted.protocols.basic import LineReceiver
+from twisted.python.failure import Failure
+
+from flip.log import Logger
+from flip.units.bus import BUS, LOGIN, BusMessage, BusObject, Field, message_length, method_call
+from flip.units.findings import CrashObserver
+from flip.units.systemd import MANAGER
+
+SYSTEMD = BusObject(*MANAGER, f"{MANAGER[0]}.Manager")
+UNITS = f"{SYSTEMD.path}/unit"
+MATCH = (
+    f"type='signal',sender='{SYSTEMD.destination}',path_namespace='{UNITS}',"
+    "interface='org.freedesktop.DBus.Properties',member='PropertiesChanged'"
+)
+
+_log = Logger()
+
+
+class CrashListener:
+    """The `CrashSource` of a real host.
+
+    :param socket: the path of the system bus.
+    """
+
+    def __init__(self, reactor: Any, socket: str, crashed: CrashObserver) -> None:
+        self._endpoint = UNIXClientEndpoint(reactor, socket)
+        self._crashed = crashed
+        self._connection: _Subscription | None = None
+        self._properties: dict[str, dict[str, Any]] = {}  # as last signalled, by watched service
+        self._warned = False
+
+    def watch(self, services: Collection[str]) -> None:
+        """Report the crashes of these services, and restore a lost connection or subscription."""
+        self._properties = {name: self._properties.get(name, {}) for name in services}
+        if self._connection is None and services:
+            self._connection = _Subscription(self._received, self._lost)
+            connectProtocol(self._endpoint, self._connection).addErrback(self._lost)
+        elif self._connection is not None and services:
+            self._connection.subscribe()
+        elif self._connection is not None:
+            self._connection.close()
+
+    def _lost(self, reason: Failure) -> None:
+        self._connection = None
+        if self._properties and not self._warned:
+            self._warned = True
+            _log.warn(
+                "no connection to D-Bus ({reason}); until it is restored, the crash of a unit with"
+                " Restart= may not count towards a quarantine; check dbus.service",
+                reason=reason.getErrorMessage(),
+            )
+        self._properties = {}
+
+    def _received(self, signal: BusMessage) -> None:
+        """Handle a change. systemd signals a service's `Result` just before its `SubState`."""
+        self._warned = False
+        name = _unit_name(signal.fields[Field.PATH])
+        properties = self._properties.get(name)
+        if properties is None:
+            return
+        _interface, changed, _invalidated = signal.arguments()
+        previous_state = properties.get("SubState")
+        properties.update(changed)
+        state = properties.get("SubState")
+        result = properties.get("Result", "success")
+        if state == "auto-restart" and state != previous_state and result != "success":
+            self._crashed(name, result)
+
+
+def _unit_name(path: str) -> str:
+    escaped = path.removeprefix(f"{UNITS}/")
+    return re.sub(r"_([0-9a-f]{2})", lambda match: chr(int(match[1], 16)), escaped)
+
+
+class _Subscription(LineReceiver):
+    """A connection to the bus that receives the changes of all units."""
+
+    def __init__(
+        self, received: Callable[[BusMessage], None], lost: Callable[[Failure], None]
+    ) -> None:
+        self._received = received
+        self._lost = lost
+        self._serials = itertools.count(1)
+        self._incoming = bytearray()
+        self._closed = False
+
+    def subscribe(self) -> None:
+        """Ask systemd for signals, which it sends only while it knows of a subscriber."""
+        self._call(SYSTEMD, "Subscribe")
+
+    def close(self) -> None:
+        """Disconnect, now or as soon as the connection is made."""
+        self._closed = True
+        if self.transport is not None:
+            self.transport.loseConnection()
+
+    def connectionMade(self) -> None:
+        if self._closed:
+            self.close()
+            return
+        self._write(LOGIN)
+        self._call(BUS, "Hello")
+        self._call(BUS, "AddMatch", MATCH)
+        self.subscribe()
+
+    def lineReceived(self, line: bytes) -> None:
+        if line.startswith(b"OK "):
+            self.setRawMode()
+        elif not line.startswith(b"DATA"):
+            self.close()
+
+    def rawDataReceived(self, data: bytes) -> None:
+        self._incoming += data
+        while (length := message_length(self._incoming)) <= len(self._incoming):
+            message = BusMessage(bytes(self._incoming[:length]))
+            del self._incoming[:length]
+            if message.is_broadcast:
+                self._received(message)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self._lost(reason)
+
+    def _call(self, recipient: BusObject, method: str, *arguments: str) -> None:
+        self._write(method_call(next(self._serials), recipient, method, *arguments))
+
+    def _write(self, data: bytes) -> None:
+        if self.transport is not None:
+            self.transport.write(data)

@@ -1,0 +1,116 @@
+"""Units that systemd restarts by itself."""
+
+from hamcrest import assert_that, empty, equal_to, has_item, is_not
+
+from flip.monitoring.unit_restarts import WINDOW
+from flip.monitoring.unit_watch import PERIOD
+from flip.simulation.faults import read
+from flip.simulation.faults.fault import schedule_faults
+from tests.cluster.test_unit_watch import UNIT, UnitWatchCase
+
+
+class RestartTests(UnitWatchCase):
+    def serve(self, restart_delay=0.001, **settings):
+        """Start a cluster whose unit, by default, restarts too quickly for a verification."""
+        self.serving(**settings)
+        for machine in self.world.machines.values():
+            machine.services[UNIT].restart_delay = restart_delay
+        self.services = self.world["n0"].services
+        self.world.run(PERIOD + 0.3)
+
+    def end_runs(self, result, times, interval=PERIOD):
+        for _ in range(times):
+            self.services.end_run(self.services[UNIT], result)
+            self.world.run(interval)
+
+    def assert_stays(self, *problems):
+        assert_that(self.owners(), equal_to(["n0"]))
+        assert_that(self.problems("n0"), equal_to(list(problems)))
+
+    def test_third_crash_quarantines_and_each_counts_once(self):
+        for restart_delay in (0.001, 8):
+            self.serve(restart_delay, check_interval=2000)
+            self.end_runs("exit-code", 2)
+            assert_that(self.owners(), equal_to(["n0"]))
+            self.end_runs("signal", 1)
+            assert_that(self.owners(), equal_to(["n1"]))
+            assert_that(self.problems("n0"), equal_to(["quarantined"]))
+
+    def test_crash_that_a_verification_has_found_does_not_count_again(self):
+        self.serve(8, check_interval=1000)
+        report = self.services.crash_observer
+        self.services.crash_observer = lambda service, result: None
+        for _ in range(2):
+            self.end_runs("exit-code", 1, interval=5)
+            report(UNIT, "exit-code")
+            self.world.run(5)
+        assert_that(self.problems("n0"), is_not(has_item("quarantined")))
+
+    def test_service_is_unserved_until_it_has_recovered_from_a_crash(self):
+        self.serve()
+        self.services.slow["start", UNIT] = 30
+        self.end_runs("signal", 1)
+        assert_that(self.problems("n0"), has_item("unserved"))
+        self.world.run(40)
+        self.assert_stays()
+
+    def test_clean_exits_are_a_warning_that_ends(self):
+        self.serve(4, check_interval=2000)
+        self.end_runs("success", 2, interval=2 * PERIOD)
+        self.assert_stays()
+        self.end_runs("success", 4)
+        self.assert_stays("unit-restarting")
+        self.world.run(WINDOW)
+        self.assert_stays()
+
+    def test_long_wait_for_a_restart_is_a_warning(self):
+        self.serve(3600)
+        self.end_runs("success", 1, interval=3 * PERIOD)
+        self.assert_stays("unit-restarting")
+
+    def test_restarts_of_unknown_cause_are_a_warning(self):
+        self.serve()
+        self.services.crash_observer = lambda service, result: None
+        self.end_runs("exit-code", 4)
+        self.assert_stays("unit-restarting")
+
+    def test_restarts_count_across_a_reset_of_the_counter(self):
+        self.serve()
+        self.end_runs("success", 2)
+        self.services[UNIT].restarts = 0
+        self.end_runs("success", 1)
+        self.assert_stays("unit-restarting")
+
+    def test_restarts_before_the_acquisition_do_not_count(self):
+        self.serve()
+        self.world["n1"].services[UNIT].restarts = 9
+        self.end_runs("signal", 5)
+        assert_that(self.owners(), equal_to(["n1"]))
+        assert_that(self.alarms("n1"), empty())
+
+    def test_crashes_during_a_pause_never_count(self):
+        self.serve()
+        pauses = self.node("n0").parts.reconciler.pauses
+        pauses.begin()
+        self.end_runs("signal", 3)
+        pauses.end()
+        self.end_runs("signal", 2)
+        self.assert_stays("unit-restarting")
+
+    def test_crashes_on_a_standby_do_not_count(self):
+        self.serve()
+        for _ in range(3):
+            self.world["n1"].services.crash_observer(UNIT, "signal")
+            self.world.run(2)
+        assert_that(self.problems("n1"), empty())
+
+    def test_graceful_restart_keeps_the_warning_and_listens_again(self):
+        self.serve()
+        self.end_runs("success", 3)
+        former = self.node("n0")
+        schedule_faults(self.world, [read(f"upgrade n0@{self.world.now:.3f}")])
+        self.world.run(2 * PERIOD)
+        assert_that(self.node("n0"), is_not(former))
+        self.assert_stays("unit-restarting")
+        self.end_runs("signal", 3)
+        assert_that(self.owners(), equal_to(["n1"]))

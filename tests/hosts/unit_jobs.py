@@ -1,0 +1,119 @@
+"""Jobs that systemd starts by itself or refuses: restarts, triggers and a shutdown."""
+
+import json
+import re
+import time
+
+from hamcrest import assert_that, contains_string, equal_to, is_not
+
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
+from tests.hosts.machines import NEXT_RELEASE, build_base
+from tests.hosts.services import ServiceCase
+from tests.waiting import wait_until
+
+VIP = VIPS[0]
+# It runs until /run/exit has the commands with which each run ends.
+APP = """\
+[Unit]
+StartLimitIntervalSec=0
+[Service]
+ExecStart=sh -c 'until test -s /run/exit; do sleep 0.2; done; . /run/exit'
+Restart=always
+TimeoutStopSec=5
+"""
+SLOW_STOP = "ExecStopPost=sh -c 'sleep 1; echo %N >> /run/stops'\nTimeoutStopSec=5\n"
+IDLE = f"[Service]\nExecStart=sleep infinity\n{SLOW_STOP}"
+TRIGGERED = {
+    "proxy.socket": "[Socket]\nListenStream=8001\n",
+    "job.timer": "[Timer]\nOnActiveSec=0\nOnUnitInactiveSec=1ms\nAccuracySec=1us\n",
+    "spool.path": "[Path]\nPathExists=/etc/hostname\n",
+    "proxy.service": f"[Unit]\nRequires=proxy.socket\nAfter=proxy.socket\n{IDLE}",
+    "job.service": IDLE,
+    "spool.service": IDLE,
+}
+
+
+class JobTests(ClusterCase):
+    """Two hosts, with the systemd of Debian 13 and of Debian 12."""
+
+    def install(self, files):
+        self.boot(2, trees=[build_base(NEXT_RELEASE)])
+        for host in self.hosts:
+            for name, text in files.items():
+                host.write(f"/etc/systemd/system/{name}", text)
+        self.everywhere(INSTALL)
+
+    def serve(self, units):
+        first, second = self.hosts
+        nodes = " ".join(f"--node {host}={host.address}" for host in self.hosts)
+        options = " ".join(f"--unit {unit}" for unit in units)
+        printed = first.run(f"flip init {nodes} --vip {VIP} {options}")
+        second.run(*re.findall(r"^\s*(flip init .*)$", printed, re.M))
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+
+    def each_owner(self):
+        """Yield the owner and the standby, and then both in the opposite roles."""
+        (owner,) = self.holders(VIP)
+        (standby,) = set(self.hosts) - {owner}
+        yield owner, standby
+        yield standby, owner
+
+    def wait_for_alarm(self, host, code):
+        def raised():
+            status = json.loads(host.attempt("flip status --json").stdout)
+            return any(alarm["code"] == code for alarm in status["active_alarms"])
+
+        wait_until(raised, code, interval=1)
+
+    def restarts(self, host):
+        return int(host.run("systemctl show --value --property=NRestarts app"))
+
+    def test_clean_exits_warn_and_crashes_fail_over(self):
+        self.install({"app.service": APP})
+        self.everywhere("ln -s app.service /etc/systemd/system/alias.service")
+        self.serve(["alias.service"])
+        for owner, standby in self.each_owner():
+            owner.run("systemctl restart dbus; systemctl daemon-reexec")
+            owner.run("echo 'sleep 0.1; exit 0' > /run/exit")
+            self.wait_for_alarm(owner, "unit-restarting")
+            wait_until(lambda owner=owner: self.restarts(owner) > 60, "restarts", interval=1)
+            assert_that(owner.run("journalctl -u flip"), is_not(contains_string("has failed")))
+            assert_that(self.holders(VIP), equal_to([owner]))
+
+            began = time.monotonic()
+            owner.run("echo 'sleep 10; exit 1' > /run/exit")
+            self.wait_for_failover(owner, [VIP])
+            report(f"{owner}: failover after {time.monotonic() - began:.0f} s of crashes")
+            self.wait_for_alarm(owner, "quarantined")
+            assert_that(owner.run("journalctl -u app").count("Failed with result"), equal_to(3))
+            owner.run(f"rm /run/exit; flip move service {standby}; flip retry; flip undrain")
+
+    def test_triggers_restart_nothing_during_a_release(self):
+        self.install(TRIGGERED)
+        self.serve(TRIGGERED)
+        for owner, standby in self.each_owner():
+            # The service never accepts this connection, so it keeps triggering the socket.
+            owner.run("rm -f /run/stops; bash -c ': < /dev/tcp/127.0.0.1/8001'")
+            owner.run(f"flip move service {standby}")
+            assert_that(self.holders(VIP), equal_to([standby]))
+            assert_that(owner.run("cat /run/stops").split(), equal_to(["spool", "job", "proxy"]))
+            states = owner.attempt(f"systemctl is-active {' '.join(TRIGGERED)}").stdout
+            assert_that(set(states.split()), equal_to({"inactive"}))
+
+
+class RefusedStopTests(ServiceCase):
+    def test_reboot_without_polkit_fails_over_without_an_overlap(self):
+        self.set_up_database()
+        configuration = self.configuration()
+        configuration["cluster"]["system"]["service"]["hook_timeout"] = 30000  # time to observe it
+        self.apply(configuration)
+        with self.disturbance("reboot without polkit", resets=1) as owner:
+            standby = self.standby()
+            owner.run("systemctl stop polkit")
+            owner.attempt("systemctl reboot")
+            self.wait_for_alarm(owner, "shutdown-unclean")
+            wait_until(lambda: "CRITICAL" in standby.attempt("flip health").stdout, "CRITICAL")
+            self.wait_for_move(owner)
+            self.revive(owner)
+        assert_that(owner.run("journalctl -u flip"), contains_string("cannot stop postgresql"))
