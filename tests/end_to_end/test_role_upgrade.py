@@ -1,0 +1,178 @@
+"""Role checks in a cluster with nodes of f0a11edb, whose checks have only two results."""
+
+import json
+from functools import partial
+from signal import SIGTERM
+
+from hamcrest import assert_that, empty, equal_to, has_item, string_contains_in_order
+
+from flip.demo.scenario import IDS, SYSTEM
+from tests import phrases
+from tests.end_to_end.exclusive import DATA, ExclusiveCluster, overlaps
+from tests.end_to_end.test_upgrade import FORCE, ReleaseTestCase
+from tests.required import require
+from tests.watchdog.stand_in import StandIn
+
+A, B, C = IDS
+DATUM = DATA[0]
+ROLE_CHECK = """\
+read -r answer < {directory}/answer-$FLIP_NODE
+case $answer in
+    primary) exit 0 ;;
+    standby) exit 1 ;;
+    silent) kill -KILL $$ ;;  # not a timeout, which a busy machine would cause on older nodes too
+esac"""
+
+
+class RoleTestCase(ReleaseTestCase):
+    """Three nodes with a role check whose answers the test sets; at first, all are standbys."""
+
+    release = "f0a11edb"
+
+    def configure(self, **system):
+        cluster = ExclusiveCluster(gossip_interval=300, ping_timeout=3000)  # no false failover
+        self.addCleanup(cluster.close)
+        self.addCleanup(self._look_for_tracebacks, cluster)
+        program = cluster.hook("role", ROLE_CHECK.format(directory=cluster.root))
+        check = {"role": True, "run": program, "interval": 200, "timeout": 60_000}
+        cluster.system.update(type="failover", data=[DATUM], check=check, **system)
+        self.prepare(cluster)
+        for id in IDS:
+            self.answer(id, "standby")
+
+    def answer(self, id, answer):
+        written = self.nodes.root / "answer"
+        written.write_text(f"{answer}\n")
+        written.replace(self.nodes.root / f"answer-{id}")
+
+    def stop(self, id):
+        self.nodes.nodes[id].send(SIGTERM)
+        self.nodes.nodes[id].wait(10)
+
+    def acquisitions(self):
+        return [span.node for span in self.nodes.spans()]
+
+    def await_owners(self, *ids):
+        self.nodes.wait(lambda: self.nodes.holders()[DATUM] == {*ids}, 10, f"the owners are {ids}")
+
+    def await_role(self, id, *roles):
+        def seen_by(observer):
+            status = self.nodes.status(observer)
+            return status and status["members"][id]["systems"][SYSTEM]["role"] in roles
+
+        self.nodes.wait(lambda: all(map(seen_by, IDS)), 10, f"{id} is one of {roles}")
+
+    def await_alarm(self, id, code):
+        self.nodes.wait(lambda: code in (self.nodes.alarms(id) or ()), 10, f"{id} raises {code}")
+
+    def await_passes(self, id):
+        """Wait for ten more passes of a node's check, in which it would have acquired."""
+
+        def passes():
+            return self.nodes.status(id)["systems"][SYSTEM]["check"]["successes"]
+
+        wanted = passes() + 10
+        self.nodes.wait(lambda: passes() >= wanted, 10, f"the check passes on {id}")
+
+
+class MixedClusterTests(RoleTestCase):
+    def setUp(self):
+        self.configure(exclusive=False)
+
+    def test_silent_owner_yields_to_a_promoted_older_node_but_not_to_a_stale_one(self):
+        self.answer(B, "primary")
+        for id in IDS:
+            self.start(id, old=id != A)
+        self.await_agreement()
+        self.await_owners(B)
+        self.stop(B)
+        self.answer(A, "primary")
+        self.await_owners(A)
+
+        self.answer(A, "silent")
+        self.await_alarm(A, "primary-silent")
+        self.start(B, old=True)
+        self.await_agreement()
+        self.await_role(B, "stale", "barred")
+        self.await_passes(B)
+        assert_that(self.nodes.holders()[DATUM], equal_to({A}))
+
+        self.answer(C, "primary")
+        self.await_owners(C)
+        assert_that(self.acquisitions(), equal_to([B, A, C]))
+        assert_that(overlaps(self.nodes.spans()), empty())
+
+    def test_standby_setting_is_refused_while_an_older_member_runs_or_is_stopped(self):
+        cluster = self.nodes
+        for id in IDS:
+            self.start(id, old=id == C)
+        self.await_agreement()
+        cluster.system["check"]["standby"] = 1
+        changed = cluster.write("changed.json")
+        apply = partial(
+            cluster.flip, "apply", str(changed), "-c", str(self.path), "--id", A, *FORCE
+        )
+
+        def assert_refused():
+            refused = apply()
+            assert_that(refused.returncode, equal_to(1))
+            assert_that(refused.stderr, string_contains_in_order("standby", C, phrases.UNSUPPORTED))
+            assert_that(cluster.status(A)["config"]["revision"], equal_to(0))
+
+        assert_refused()
+        self.stop(C)
+        assert_refused()
+        self.start(C, old=False)
+        self.await_agreement()
+        assert_that(apply().returncode, equal_to(0))
+        self.await_agreement()
+        committed = json.loads(self.flip(C, "config"))
+        assert_that(committed["cluster"]["system"][SYSTEM]["check"], has_item("standby"))
+
+
+class RollingUpgradeTests(RoleTestCase):
+    def setUp(self):
+        require("cc")
+        self.configure(fence="watchdog")
+        self.devices = {id: StandIn(self.nodes.root / f"dog-{id}") for id in IDS}
+        for device in self.devices.values():
+            self.addCleanup(device.close)
+
+    def start(self, id, *, old):
+        code = {"PYTHONPATH": str(self.old)} if old else {}
+        self.nodes.start(id, path=self.path, environ=code | self.devices[id].environment)
+
+    def upgrade(self, id):
+        self.stop(id)
+        self.start(id, old=False)
+        self.await_agreement()
+        self.await_role(B, "barred")
+
+    def await_fenced_owner(self, owner):
+        def armed():
+            return [id for id in IDS if self.devices[id].armed]
+
+        self.await_owners(owner)
+        self.nodes.wait(lambda: armed() == [owner], 10, f"only the device of {owner} is armed")
+
+    def test_role_check_bar_and_fence_are_kept(self):
+        self.answer(A, "primary")
+        for id in IDS:
+            self.start(id, old=True)
+        self.await_fenced_owner(A)
+        self.answer(B, "primary")
+        self.await_role(B, "barred")
+
+        for id in (A, C):
+            self.upgrade(id)
+            self.await_fenced_owner(A)
+
+        self.answer(A, "standby")  # beside a primary, B would only be barred again
+        self.await_owners()
+        self.upgrade(B)
+        self.await_alarm(B, "primary-barred")
+        self.answer(C, "primary")
+        self.await_fenced_owner(C)
+        assert_that(self.acquisitions(), equal_to([A, A, C]))
+        assert_that(overlaps(self.nodes.spans()), empty())
+        assert_that([id for id in IDS if self.devices[id].resets], empty())
