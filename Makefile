@@ -20,7 +20,7 @@ PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
-.PHONY: test-import test-kernel test-watchdog
+.PHONY: test-import test-kernel test-managers test-watchdog
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
 help:            ## list the targets
@@ -63,6 +63,9 @@ test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt
 
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
+
+test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (root; about 12 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.interop.manager_scenarios
 
 test-import: $(STAMP)  ## `flip import` against the real keepalived, on generated files (root; about 8 minutes)
 	PYTHONPATH=. $(BIN)/python -m tests.differential
