@@ -7,6 +7,7 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
+QUICK_TESTS ?= tests.suites.quick
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
 	tests.config tests.cli
@@ -31,7 +32,7 @@ demo: $(STAMP)   ## a failover demo with real processes, sockets and hooks
 
 test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS processes
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
-	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.quick
+	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow

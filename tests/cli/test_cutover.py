@@ -413,6 +413,7 @@ class DependenceTests(CutoverCase):
 class PrivilegeTests(CutoverCase):
     def setUp(self):
         super().setUp()
+        self.patch(scripts, "UNPRIVILEGED", f"not-{ME}")  # the tests may run as nobody
         self.commands, self.notify = (), self.script()
         self.entry = {"name": "V", "notify_master": [self.notify]}
         self.system["keepalived_notify"] = [self.entry]
