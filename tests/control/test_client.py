@@ -91,7 +91,7 @@ class RequestTests(SynchronousTestCase):
             listening.bind(str(self.path))
             listening.listen()
             self.path.chmod(0)
-            self.assert_unavailable("as the user that runs the node")
+            self.assert_unavailable("as the node's user")
 
     def test_overlong_socket_path_is_reported(self) -> None:
         self.path = self.directory / ("x" * 200)

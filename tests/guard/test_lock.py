@@ -42,7 +42,7 @@ class GuardLockTests(SynchronousTestCase):
         next_daemon.acquire()
         assert_that(lock.take(), equal_to({}), "its daemon runs")
         lock.give_up()
-        self.patch(os, "getppid", lambda: 1)
+        self.patch(os, "getppid", lambda: -1)  # the real parent may be process 1
         assert_that(lock.take(), equal_to(None), "a new daemon runs")
         next_daemon.release()
         assert_that(lock.take(), equal_to({}), "no daemon runs")
