@@ -476,6 +476,7 @@ class IneffectiveSettingTests(ConfigurationCase):
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.check.send: {expected}"]))
 
     def test_shell_and_systemd_variables_in_paths_warn(self) -> None:
+        self.description["control"] = "/run/flip.sock"  # by default it may be in state_dir
         for path, what in (
             ("$HOME/flip", "$HOME"),
             ("/srv/a$NAME/x", "a$NAME"),
