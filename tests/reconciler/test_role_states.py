@@ -206,6 +206,9 @@ class SilenceTests(SynchronousTestCase):
             assert_that(step(self.OWNER, now), equal_to(self.OWNER))
             assert_that((excluded(self.OWNER, now), role_of(self.OWNER, now)), equal_to(expected))
 
+    def test_silent_owner_that_holds_nothing_is_excluded_so_that_its_leftovers_go(self):
+        assert_that(excluded(self.OWNER, view(passes=None)._replace(silent=True)))
+
     def test_silent_holder_releases_on_learning_that_it_was_replaced(self):
         for role in (UNKNOWN, STANDBY):
             now = view(holds=True, passes=None, b=RolePeer(role, self.REPLACED.term))
