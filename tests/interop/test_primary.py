@@ -97,7 +97,7 @@ class PrimaryTests(SynchronousTestCase):
             lab.await_problem("primary-barred", A)
             # Sentinel would take a minute to send these two commands.
             first.query("replicaof", second.host.address, "6379")
-            lab.await_role(A, "unknown")
+            lab.await_role(A, "standby")
             first.query("replicaof", "no", "one")
             lab.await_problem("primary-barred", A)
             lab.await_probes(A)
