@@ -61,6 +61,7 @@ setup(
     install_requires=[
         "Twisted>=24.3",
         "cryptography>=42",
+        "jeepney>=0.8",
         "jsonschema>=4.18",
         "msgspec>=0.18.6",
         "prometheus_client>=0.20",

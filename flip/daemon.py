@@ -371,8 +371,7 @@ def _echo(reactor: Any) -> Echo:
 
 def _crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:
     """Return a listener on the system bus, imported lazily."""
-    from flip.units.bus import system_socket
-    from flip.units.crashes import CrashListener
+    from flip.units.crashes import CrashListener, system_socket
 
     return CrashListener(reactor, system_socket(os.environ), crashed)
 

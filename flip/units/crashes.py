@@ -8,27 +8,51 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
+from urllib.parse import unquote
 
+from jeepney import (
+    DBusAddress,
+    Header,
+    HeaderFields,
+    Message,
+    MessageFlag,
+    MessageType,
+    message_bus,
+    new_method_call,
+)
+from jeepney.low_level import calc_msg_size
 from twisted.internet.endpoints import UNIXClientEndpoint, connectProtocol
 from twisted.internet.protocol import connectionDone
 from twisted.protocols.basic import LineReceiver
 from twisted.python.failure import Failure
 
 from flip.log import Logger
-from flip.units.bus import BUS, LOGIN, BusMessage, BusObject, Field, message_length, method_call
 from flip.units.findings import CrashObserver
 from flip.units.systemd import MANAGER
 
-SYSTEMD = BusObject(*MANAGER, f"{MANAGER[0]}.Manager")
-UNITS = f"{SYSTEMD.path}/unit"
+SYSTEM_SOCKET = "/run/dbus/system_bus_socket"
+# The bus takes the user from the socket, so the login needs no reply before the first call.
+LOGIN = b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n"
+FIXED_HEADER = 16  # the bytes of a message that give its length
+SYSTEMD = DBusAddress(MANAGER[1], bus_name=MANAGER[0], interface=f"{MANAGER[0]}.Manager")
+UNITS = f"{SYSTEMD.object_path}/unit"
 MATCH = (
-    f"type='signal',sender='{SYSTEMD.destination}',path_namespace='{UNITS}',"
+    f"type='signal',sender='{SYSTEMD.bus_name}',path_namespace='{UNITS}',"
     "interface='org.freedesktop.DBus.Properties',member='PropertiesChanged'"
 )
 
 _log = Logger()
+
+
+def system_socket(environ: Mapping[str, str]) -> str:
+    """Return the path of the system bus."""
+    address = environ.get("DBUS_SYSTEM_BUS_ADDRESS", "").partition(";")[0]
+    for option in address.removeprefix("unix:").split(","):
+        if option.startswith("path="):
+            return unquote(option.removeprefix("path="))
+    return SYSTEM_SOCKET
 
 
 class CrashListener:
@@ -66,16 +90,16 @@ class CrashListener:
             )
         self._properties = {}
 
-    def _received(self, signal: BusMessage) -> None:
+    def _received(self, path: str, signal: bytes) -> None:
         """Handle a change. systemd signals a service's `Result` just before its `SubState`."""
         self._warned = False
-        name = _unit_name(signal.fields[Field.PATH])
+        name = _unit_name(path)
         properties = self._properties.get(name)
         if properties is None:
             return
-        _interface, changed, _invalidated = signal.arguments()
+        _interface, changed, _invalidated = Message.from_buffer(signal).body
         previous_state = properties.get("SubState")
-        properties.update(changed)
+        properties.update({key: value for key, (_signature, value) in changed.items()})
         state = properties.get("SubState")
         result = properties.get("Result", "success")
         if state == "auto-restart" and state != previous_state and result != "success":
@@ -88,10 +112,14 @@ def _unit_name(path: str) -> str:
 
 
 class _Subscription(LineReceiver):
-    """A connection to the bus that receives the changes of all units."""
+    """A connection to the bus that receives the changes of all units.
+
+    :param received: gets each signal with its object path. It is still encoded, because a reload of
+        systemd signals every unit, and decoding all of those would delay gossip.
+    """
 
     def __init__(
-        self, received: Callable[[BusMessage], None], lost: Callable[[Failure], None]
+        self, received: Callable[[str, bytes], None], lost: Callable[[Failure], None]
     ) -> None:
         self._received = received
         self._lost = lost
@@ -101,7 +129,7 @@ class _Subscription(LineReceiver):
 
     def subscribe(self) -> None:
         """Ask systemd for signals, which it sends only while it knows of a subscriber."""
-        self._call(SYSTEMD, "Subscribe")
+        self._call(new_method_call(SYSTEMD, "Subscribe"))
 
     def close(self) -> None:
         """Disconnect, now or as soon as the connection is made."""
@@ -114,8 +142,8 @@ class _Subscription(LineReceiver):
             self.close()
             return
         self._write(LOGIN)
-        self._call(BUS, "Hello")
-        self._call(BUS, "AddMatch", MATCH)
+        self._call(message_bus.Hello())
+        self._call(message_bus.AddMatch(MATCH))
         self.subscribe()
 
     def lineReceived(self, line: bytes) -> None:
@@ -126,17 +154,24 @@ class _Subscription(LineReceiver):
 
     def rawDataReceived(self, data: bytes) -> None:
         self._incoming += data
-        while (length := message_length(self._incoming)) <= len(self._incoming):
-            message = BusMessage(bytes(self._incoming[:length]))
+        while len(self._incoming) >= FIXED_HEADER:
+            length = calc_msg_size(bytes(self._incoming[:FIXED_HEADER]))
+            if len(self._incoming) < length:
+                return
+            message = bytes(self._incoming[:length])
             del self._incoming[:length]
-            if message.is_broadcast:
-                self._received(message)
+            header, _ = Header.from_buffer(message)
+            # Only a broadcast has passed the match rule. Any local user can send other signals.
+            is_broadcast = HeaderFields.destination not in header.fields
+            if header.message_type is MessageType.signal and is_broadcast:
+                self._received(header.fields[HeaderFields.path], message)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._lost(reason)
 
-    def _call(self, recipient: BusObject, method: str, *arguments: str) -> None:
-        self._write(method_call(next(self._serials), recipient, method, *arguments))
+    def _call(self, call: Message) -> None:
+        call.header.flags |= MessageFlag.no_reply_expected
+        self._write(call.serialise(next(self._serials)))
 
     def _write(self, data: bytes) -> None:
         if self.transport is not None:

@@ -1,11 +1,11 @@
 """The listener for crashes, in memory and on a private bus."""
 
-import struct
 import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from hamcrest import assert_that, empty, equal_to, has_length
+from jeepney import DBusAddress, HeaderFields, new_signal
 from twisted.internet import reactor, unix
 from twisted.internet.error import ConnectError, ConnectionDone
 from twisted.internet.testing import MemoryReactor, StringTransport
@@ -13,8 +13,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from flip.units import crashes
-from flip.units.bus import SYSTEM_SOCKET, system_socket
-from flip.units.crashes import CrashListener
+from flip.units.crashes import SYSTEM_SOCKET, CrashListener, system_socket
 from tests.required import require
 from tests.waiting import wait_in_reactor
 
@@ -25,23 +24,13 @@ OPEN_BUS = """<busconfig><listen>unix:path=%s</listen><policy context="default">
 <allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>"""
 
 
-def padded(data, boundary):
-    return data + bytes(-len(data) % boundary)
-
-
-def string(text):
-    return struct.pack(">I", len(text)) + text.encode() + b"\0"
-
-
 def changed(name, value, path=PATH, destination=None):
-    """Encode the signal for one property, in big-endian order."""
-    entry = padded(string(name) + b"\1s\0", 4) + string(value)
-    body = padded(padded(string("a.b"), 4) + struct.pack(">I", len(entry)), 8)
-    body += padded(entry, 4) + bytes(4)
-    fields = padded(b"\1\1o\0" + string(path), 8) + b"\x08\1g\0\x08sa{sv}as\0"
+    """Encode the signal for one property."""
+    unit = DBusAddress(path, interface="org.freedesktop.DBus.Properties")
+    signal = new_signal(unit, "PropertiesChanged", "sa{sv}as", ("a.b", {name: ("s", value)}, []))
     if destination:
-        fields = padded(fields, 8) + b"\6\1s\0" + string(destination)
-    return padded(b"B\4\1\1" + struct.pack(">III", len(body), 1, len(fields)) + fields, 8) + body
+        signal.header.fields[HeaderFields.destination] = destination
+    return signal.serialise(1)
 
 
 class ListenerTests(SynchronousTestCase):
