@@ -140,7 +140,7 @@ flip warns about:
   network, broadcast, multicast or loopback address;
 - names that look identical;
 - an ineffective health check;
-- a role check without `standby`, or beside `failback`;
+- a role check without `standby`, or beside `failback` or `"all_unfit": "release"`;
 - a variable in a path, which flip does not expand;
 - a variable in an argument, which only a shell would expand;
 - a locale that changes the encoding of data points;

@@ -166,15 +166,14 @@ class Roles:
             passing = sorted(id for id, role in roles.items() if role.passes)
             barred = [id for id in passing if roles[id] is ServiceRole.BARRED]
             move = f"'flip move {name} NODE'"
+            has_successor = state.term.owner in self._config.servers_of(name)
             if len(passing) > 1:
                 text = f"{name}: the role check passes on more than one node: {few(passing)}"
                 text += f"; {state.term.owner} is the owner" if state.term.owner in passing else ""
                 text += f"; barred: {few(barred)}" if barred else ""
                 action = f"Demote all but the owner, or choose a different one with {move}"
                 yield Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
-            elif barred or (
-                roles[view.me] is ServiceRole.STALE and role_states.excluded(state, view)
-            ):
+            elif barred or (has_successor and ServiceRole.STALE in roles.values()):
                 text = (
                     f"{name}: the role check passes on {passing[0]}, but it may lack what was"
                     f" written to {state.term.owner or 'a different primary'}"

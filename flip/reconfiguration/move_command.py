@@ -30,7 +30,7 @@ from flip.reconfiguration.config_commands import (
 )
 from flip.reconfiguration.move_edit import Selection, edit, owners, select
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
+from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause, is_silent
 from flip.wire.messages import MANUAL_FAILBACK, Record
 from flip.wire.roles import role_report
 
@@ -255,6 +255,8 @@ def _failback_obstacle(node: NodeParts, system: str, target: str) -> str | None:
 
 def _role_obstacle(record: Record, system: str, parts: Sequence[str]) -> str | None:
     """Return why a node could not serve as the primary; a bar or a drain is no reason."""
+    if is_silent(record, system):
+        return "its role check gets no answer. 'flip status' on that node has the reason"
     if not role_report(record, system).role.passes:
         return "its role check does not pass. Promote its service first"
     cause = exclusion_cause(record, system)

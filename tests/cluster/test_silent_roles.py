@@ -65,6 +65,8 @@ class SilentOwnerTests(SilenceCase):
         self.world.heal()
         self.do("hang-check n0")
         self.expect_owners()
+        assert_that(self.on("n2", "move ip n0"), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("gets no answer"))
         self.answer_again("n0")
         self.expect_owners("n0")
 
@@ -134,7 +136,8 @@ class ReplacedPrimaryTests(SilenceCase):
             self.do("reboot n1")
             self.boot_slowly("n0")
             self.expect_owners()
-            assert_that(self.problems("n0"), has_item("primary-barred"))
+            for id in ("n0", "n2"):
+                assert_that(self.problems(id), has_item("primary-barred"))
 
     def test_standby_of_a_dead_primary_stays_stale_until_an_operator_accepts_it(self):
         self.begin()

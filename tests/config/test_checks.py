@@ -262,6 +262,10 @@ class RoleTests(ConfigurationCase):
             self.configure(*checks, type=type)
             assert_that(self.problems(), contains_exactly(starts_with(PLACE + problem)))
 
+    def test_release_by_a_liveness_check_is_a_warning(self):
+        self.configure({"run": "primary"}, {"run": "live", "role": False}, all_unfit="release")
+        assert_that(map(str, self.load().warnings), has_item(contains_string("ip.all_unfit")))
+
     def test_standby_is_recommended(self):
         for more, warns in (({}, True), ({"standby": 10}, False)):
             self.configure({"run": "primary", **more})

@@ -271,7 +271,7 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a role check without `standby`, and of a failback policy beside a role check."""
+    """Warn of a role check without `standby`, and of settings that conflict with one."""
     for name, system in config.systems.items():
         if system.role_check and system.role_check.standby is None:
             message = (
@@ -280,6 +280,12 @@ def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
                 " a standby's answer, as in the manual's guide 'Follow a primary'"
             )
             yield ValidationIssue(("cluster", "system", name, "check"), message)
+        decisive = any(check.pausable and not check.penalty for check in system.checks)
+        if system.role_check and decisive and system.all_unfit == "release":
+            message = (
+                "lets a health check take the resources from a primary that is only slow; remove it"
+            )
+            yield ValidationIssue(("cluster", "system", name, "all_unfit"), message)
         if system.role_check and system.failback:
             message = "has no effect, because the role check decides the owner; remove it"
             yield ValidationIssue(("cluster", "system", name, "failback"), message)
