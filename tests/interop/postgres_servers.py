@@ -177,7 +177,9 @@ class Patroni(Postgres):
         self.start()
         self.await_log("initialized a new cluster")
         _, _, options = guide_block("edit-config").partition("edit-config")
-        self.control("edit-config", *options.split(), "--force")
+        edit = ("patronictl", "-c", str(self._file), "edit-config", *options.split(), "--force")
+        # The edit fails until Patroni has stored the settings of the new cluster.
+        self.wait(lambda: self.host.run(*edit, check=False).returncode == 0, "the edit succeeds")
         self.query(SCHEMA)
 
     def follow(self, primary):
