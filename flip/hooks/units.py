@@ -105,6 +105,12 @@ class Unit:
         return changing and self["Result"] in ("success", "")
 
     @property
+    def awaits_restart(self) -> bool:
+        """True if the unit has failed, and systemd has yet to restart it."""
+        failed = self["Result"] not in ("success", "")
+        return failed and self["ActiveState"] == "activating" and not self.busy
+
+    @property
     def stopped(self) -> bool:
         """True if nothing of the unit runs or is about to."""
         idle = self["ActiveState"] in ("inactive", "failed") and not self.busy
@@ -179,6 +185,9 @@ def start(names: list[str]) -> Steps[None]:
     triggers = [unit for unit in units[:first] if set(unit.activates).intersection(later)]
     yield from _stop_triggers(triggers)
     yield from stop(later)
+    if first < len(units) and units[first].awaits_restart:
+        # A start would wait for RestartSec, and so keep failures too far apart for a quarantine.
+        yield "stop", ALONE, "--", units[first].name
     for unit in (*triggers, *units[first:]):
         if unit["ActiveState"] == "failed":
             yield "reset-failed", "--", unit.name  # or its start limit may refuse the job

@@ -43,6 +43,12 @@ class HookTests(SynchronousTestCase):
         self.activate()
         assert_that(self.hook("alive", RESTART, *STACK), equal_to((0, STOPS + STARTS)))
 
+    def test_start_cancels_the_restart_delay_only_after_a_failure(self):
+        for result, jobs in (("signal", ["stop c.service"]), ("success", [])):
+            self.activate()
+            self.systemd.set("c.service", ActiveState="activating", Result=result)
+            assert_that(self.hook("alive"), equal_to((0, [*jobs, "start c.service"])))
+
     def test_start_ends_at_the_first_failure(self):
         self.systemd.on("start", "b.service", Fails=1)
         assert_that(self.hook("alive"), equal_to((1, STARTS[:2])))

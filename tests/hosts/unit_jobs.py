@@ -89,6 +89,15 @@ class JobTests(ClusterCase):
             assert_that(owner.run("journalctl -u app").count("Failed with result"), equal_to(3))
             owner.run(f"rm /run/exit; flip move service {standby}; flip retry; flip undrain")
 
+    def test_crashes_fail_over_despite_a_long_restart_delay(self):
+        self.install({"app.service": f"{APP}\n[Service]\nRestartSec=1h\n"})
+        self.serve(["app.service"])
+        for owner, standby in self.each_owner():
+            owner.run("echo 'sleep 3; exit 1' > /run/exit")
+            self.wait_for_failover(owner, [VIP])
+            self.wait_for_alarm(owner, "quarantined")
+            owner.run(f"rm /run/exit; flip move service {standby}; flip retry; flip undrain")
+
     def test_triggers_restart_nothing_during_a_release(self):
         self.install(TRIGGERED)
         self.serve(TRIGGERED)
