@@ -11,7 +11,7 @@ from flip.config import System
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
 from flip.unit_names import instance
-from flip.units.dependencies import STARTERS, boot_starter
+from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
 from flip.units.mounts import unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
@@ -19,8 +19,9 @@ STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec"
 PROPERTIES = ",".join(
     (
         *STARTERS,
-        "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart,BindsTo",
-        "Triggers,ConsistsOf",
+        "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart",
+        *STARTS,
+        "ConsistsOf",
         STOP_TIMEOUTS,
     )
 )
@@ -52,6 +53,7 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
     if system.type != "replicate":  # replicas are meant to run on every host
         yield from unlisted_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
+        yield from _unlisted_triggers(installed)
     if system.exclusive and system.fence is None:
         # A release also waits for the job of a timer, and for the parts of a target.
         others = (name for one in installed for name in (*one.names("Triggers"), *one.parts))
@@ -72,6 +74,19 @@ def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
     if unit["UnitFileState"] == "enabled":
         remedy = f"run: systemctl disable {shlex.quote(unit.name)}"
     return f"{unit.name} starts at boot, even while a different host runs it; {remedy}"
+
+
+def _unlisted_triggers(units: list[Unit]) -> Iterator[str]:
+    """Yield a warning for each socket, timer or path that its own service starts and leaves."""
+    released = {name for unit in units for name in (unit["Id"], *unit.parts)}
+    for unit in units:
+        triggers = set(unit.names("TriggeredBy")).intersection(related(unit, STARTS))
+        for trigger in sorted(triggers - released):
+            configured = trigger.replace(f"@{ANY_INSTANCE}.", "@.")
+            yield (
+                f'{unit.name} starts {configured}, which is not in "units", so that can start a'
+                " second instance on a former owner; list it before the service"
+            )
 
 
 def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:

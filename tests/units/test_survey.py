@@ -163,3 +163,12 @@ class CheckTests(UnitsCase):
         self.configure("a.mount", "b.service")
         self.flip("plan", "-c", str(self.path))
         assert_that(self.out.getvalue(), contains_string("units: a.mount, b.service"))
+
+
+class UnlistedTriggerTests(UnitsCase):
+    def test_socket_that_its_service_starts_must_be_listed(self):
+        self.systemd.install("a.service", Requires="a.socket", TriggeredBy="a.socket")
+        self.systemd.install("a.socket", Triggers="a.service")
+        for units, warns in ((["a.service"], True), (["a.socket", "a.service"], False)):
+            found = hazards(Systemd(), self.configure(*units))
+            assert_that(any("starts a.socket" in text for _, text in found), equal_to(warns))
