@@ -130,7 +130,7 @@ class AlarmCode(enum.StrEnum):
     VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start the voters, or restore the network"
     VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait for the hold-down period to end"
     GUARD_UNAVAILABLE = "guard-unavailable", WARNING, "Check the memory and load of this host"
-    NO_WATCHDOG = "no-watchdog", WARNING, "Provide a watchdog device, or remove 'fence'"
+    NO_WATCHDOG = "no-watchdog", WARNING, "Provide a watchdog device, and a lease that suits it"
     LEASE_TOO_SHORT = "lease-too-short", CRITICAL, "Raise the system's 'lease'"
 
     UNCLASSIFIED = "unclassified", WARNING, ""  # reported by a version that has no codes

@@ -276,7 +276,8 @@ def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
         if system.role_check and system.role_check.standby is None:
             message = (
                 f"the {system.role_check.title} cannot tell a standby from a primary that is full,"
-                ' starting or refusing the login, which then loses its resources; set "standby" to'
+                " starting or refusing the login, so the primary can lose its resources, even to a"
+                ' stale one; set "standby" to'
                 " a standby's answer, as in the manual's guide 'Follow a primary'"
             )
             yield ValidationIssue(("cluster", "system", name, "check"), message)
