@@ -38,6 +38,7 @@ class RestartTests(UnitWatchCase):
 
     def test_crash_that_a_verification_has_found_does_not_count_again(self):
         self.serve(8, check_interval=1000)
+        self.services.slow["start", UNIT] = 7  # the report arrives during the repair
         report = self.services.crash_observer
         self.services.crash_observer = lambda service, result: None
         for _ in range(2):
