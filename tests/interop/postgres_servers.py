@@ -10,6 +10,8 @@ from pathlib import Path
 from tests.interop.database import MAX_CONNECTIONS, Database
 from tests.interop.primary_lab import ARBITER, guide_block
 
+# trial gives its workers a PYTHONPATH, which does not suit Debian's Python.
+PATRONICTL = ("env", "--unset=PYTHONPATH", "patronictl")
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups")
 AS_POSTGRES += ("--pdeathsig=QUIT",)
 SCHEMA = "create user flip; create table numbers (number int)"
@@ -167,7 +169,7 @@ class Patroni(Postgres):
         }
 
     def control(self, *args):
-        return self.host.run("patronictl", "-c", str(self._file), *args).stdout
+        return self.host.run(*PATRONICTL, "-c", str(self._file), *args).stdout
 
     def create(self):
         log = self.lab.root / "etcd.log"
@@ -177,9 +179,7 @@ class Patroni(Postgres):
         self.start()
         self.await_log("initialized a new cluster")
         _, _, options = guide_block("edit-config").partition("edit-config")
-        edit = ("patronictl", "-c", str(self._file), "edit-config", *options.split(), "--force")
-        # The edit fails until Patroni has stored the settings of the new cluster.
-        self.wait(lambda: self.host.run(*edit, check=False).returncode == 0, "the edit succeeds")
+        self.control("edit-config", *options.split(), "--force")
         self.query(SCHEMA)
 
     def follow(self, primary):
