@@ -12,7 +12,7 @@ import os
 import sys
 import time
 
-from flip.hooks.failure import FAILED, HookError
+from flip.hooks.failure import BETWEEN_RUNS, FAILED, HookError
 from flip.unit_names import ORDERING_TARGET, RESTART, instance
 
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
@@ -304,6 +304,8 @@ def check(names: list[str]) -> Steps[None]:
     except HookError:
         return
     _require_active(units)
+    if waiting := [str(unit) for unit in units if not unit.active]:
+        raise HookError("; ".join(waiting), BETWEEN_RUNS)
 
 
 def _require_active(units: list[Unit]) -> None:

@@ -18,6 +18,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import System
 from flip.errors import HookFailed
+from flip.hooks.failure import BETWEEN_RUNS
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
@@ -59,6 +60,11 @@ class _FailedCall(NamedTuple):
     call: HookCall
     repair: ServiceRepair
     failure: HookFailed
+
+
+def _is_between_runs(call: HookCall, failure: HookFailed | None) -> bool:
+    """Return whether a unit is being recycled, which needs no repair and confirms no start."""
+    return bool(call.hook.units) and failure is not None and failure.exit_status == BETWEEN_RUNS
 
 
 class Verification:
@@ -253,7 +259,7 @@ class Verification:
             return True
         call, repair, failure = outcome
         unanswered = repair is ServiceRepair.START and failure.killed  # see `units.check`
-        if unanswered or self._tolerates(holding, repair):
+        if unanswered or _is_between_runs(call, failure) or self._tolerates(holding, repair):
             return None
         holding.repair = repair
         if not call.hook.provided:  # the provider knows whether it has restored a VIP
@@ -289,6 +295,8 @@ class Verification:
                 table.system is not system and self._differ(datum, system, calls)
             )
             failure = result if isinstance(result, HookFailed) else None
+            if remaining and _is_between_runs(call, failure):
+                failure = None  # `verify` decides
         holding.running = None
         self._due.mark((datum,))
         if failure is None and remaining:

@@ -60,6 +60,11 @@ class SimulatedHooks:
     def _run_units(self, call: HookCall) -> Deferred[HookResult]:
         machine, began = self._machine, self._reactor.seconds()
         done: Deferred[HookResult] = Deferred(lambda _: end(False))
+        exit_status: int | None = None
+
+        def exited(status: int) -> None:
+            nonlocal exit_status
+            exit_status = status
 
         def end(good: bool, failure: str | None = "killed") -> None:
             if machine.running_hooks.pop(end, None) is not None:
@@ -72,10 +77,12 @@ class SimulatedHooks:
             if failure is None:
                 done.callback(HookResult(self._reactor.seconds() - began))
             else:
-                done.errback(HookFailed(f"units: {failure}", killed=failure == "killed"))
+                killed = failure == "killed"
+                error = HookFailed(f"units: {failure}", killed=killed, exit_status=exit_status)
+                done.errback(error)
 
         machine.running_hooks[end] = self._reactor
-        run_units(machine, call, lambda: end in machine.running_hooks, end)
+        run_units(machine, call, lambda: end in machine.running_hooks, end, exited)
         if call.event != "check" and call.timeout < UNLIMITED:
             machine.clock.after(call.timeout, lambda: end(False))
         return done
@@ -175,11 +182,13 @@ def run_units(
     call: HookCall,
     lives: Callable[[], bool],
     ended: Callable[[bool, str | None], None],
+    exited: Callable[[int], None] = lambda status: None,
 ) -> None:
     """Run the production logic of the units hook against a machine's systemd.
 
     :param lives: returns False once the hook has been killed.
     :param ended: called with whether it succeeded, and its error.
+    :param exited: called before that with the exit status of a failure.
     """
     steps = handle(call.event, call.datum, list(call.words))
     boot, stack = machine.services.boots, _stack(call)
@@ -192,6 +201,7 @@ def run_units(
         except StopIteration:
             ended(True, None)
         except HookError as error:
+            exited(error.status)
             ended(False, str(error))
         else:
             machine.services.systemctl(command, proceed, call, stack)

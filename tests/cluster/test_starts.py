@@ -8,6 +8,7 @@ from flip.monitoring import impairments
 from flip.simulation.machine import Machine
 from flip.wire.impairments import Defects
 from tests.cluster.test_move import NOT_SERVED, CommandLineCase
+from tests.cluster.test_unit_watch import UNIT
 from tests.cluster.test_unit_watch import description as with_unit
 
 COMMANDS = ("drain --wait", "move ip n1")
@@ -67,6 +68,17 @@ class StartTests(CommandLineCase):
         for tick in range(60):
             self.world.schedule(tick / 2, lambda: services.crash(services.units.values()))
         self.assertEqual(self.on("n0", "move ip n1"), NOT_SERVED)
+
+    def test_unit_between_two_clean_runs_confirms_nothing_and_stays(self):
+        self.launch(with_unit(check_interval=2000))
+        services = self.world["n1"].services
+        services[UNIT].restart_delay = 300
+        for tick in range(10):
+            self.world.schedule(tick / 2, lambda: services.end_run(services[UNIT], "success"))
+        self.assertEqual(self.on("n0", "move ip n1"), NOT_SERVED)
+        self.assertEqual(self.codes("n0"), ["start-unconfirmed"])
+        self.world.run_until(lambda: not self.codes("n0"), 300)
+        self.assertEqual([run[1] for run in self.world["n1"].runs].count("alive"), 1)
 
     def test_wait_allows_for_the_timeout_of_the_check(self):
         self.start(data=1, verify={"run": "test", "interval": HOUR, "timeout": 90_000})

@@ -10,6 +10,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.hooks import units
+from flip.hooks.failure import BETWEEN_RUNS
 from flip.unit_names import ORDERING_TARGET, RESTART, escape
 from tests.required import require
 from tests.units.fake import FakeSystemd
@@ -60,12 +61,15 @@ class HookTests(SynchronousTestCase):
         expected = ["stop c.service", "reset-failed b.service", *STARTS[1:]]
         assert_that(self.hook("alive"), equal_to((0, expected)))
 
-    def test_restart_after_a_clean_exit_passes_the_check(self):
+    def test_restart_after_a_clean_exit_is_no_failure(self):
         for properties, status in (
-            ({"ActiveState": "activating"}, 0),
-            ({"ActiveState": "deactivating"}, 0),
-            ({"ActiveState": "inactive", "Job": 7}, 0),
-            ({"ActiveState": "activating", "Restart": "no", "RestartForceExitStatus": 75}, 0),
+            ({"ActiveState": "activating"}, BETWEEN_RUNS),
+            ({"ActiveState": "deactivating"}, BETWEEN_RUNS),
+            ({"ActiveState": "inactive", "Job": 7}, BETWEEN_RUNS),
+            (
+                {"ActiveState": "activating", "Restart": "no", "RestartForceExitStatus": 75},
+                BETWEEN_RUNS,
+            ),
             ({"ActiveState": "inactive"}, 1),
             ({"ActiveState": "activating", "Result": "signal"}, 1),
             ({"ActiveState": "activating", "Restart": "on-failure"}, 1),
@@ -74,11 +78,11 @@ class HookTests(SynchronousTestCase):
             self.systemd.set("b.service", **properties)
             assert_that(self.hook("check", "b.service")[0], equal_to(status), str(properties))
 
-    def test_unit_that_is_restarted_with_a_worker_passes_the_check(self):
+    def test_unit_that_is_restarted_with_a_worker_is_no_failure(self):
         self.activate()
         self.systemd.set("b.service", Restart="always")
         self.systemd.set("c.service", ActiveState="activating", Result="success")
-        assert_that(self.hook("check")[0], equal_to(0))
+        assert_that(self.hook("check")[0], equal_to(BETWEEN_RUNS))
 
     def test_mount_stays_under_a_service_that_does_not_stop(self):
         for outcome in ({"Fails": 1}, {"ActiveState": "failed", "TasksCurrent": 2}):

@@ -98,6 +98,14 @@ class JobTests(ClusterCase):
             self.wait_for_alarm(owner, "quarantined")
             owner.run(f"rm /run/exit; flip move service {standby}; flip retry; flip undrain")
 
+    def test_move_to_a_unit_that_exits_cleanly_at_once_fails(self):
+        self.install({"app.service": f"{APP}\n[Service]\nRestartSec=1h\n"})
+        self.serve(["app.service"])
+        owner, standby = next(self.each_owner())
+        standby.run("echo 'exit 0' > /run/exit")
+        assert_that(owner.attempt(f"flip move service {standby}").returncode, equal_to(5))
+        assert_that(owner.attempt("flip health").stdout, contains_string("start-unconfirmed"))
+
     def test_triggers_restart_nothing_during_a_release(self):
         self.install(TRIGGERED)
         self.serve(TRIGGERED)
