@@ -50,6 +50,8 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         loaded = filter(None, (units.get(instance(unit.name, datum)) for datum in system.data))
         found = [_at_boot(systemd, one) for one in loaded]
         yield from filter(None, (*found, _unwatchable(system, unit)))
+    if not (system.verify or system.verify_check):
+        yield from _unwatched_services(systemd, installed)
     if system.type != "replicate":  # replicas are meant to run on every host
         yield from unlisted_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
@@ -82,11 +84,33 @@ def _unlisted_triggers(units: list[Unit]) -> Iterator[str]:
     for unit in units:
         triggers = set(unit.names("TriggeredBy")).intersection(related(unit, STARTS))
         for trigger in sorted(triggers - released):
-            configured = trigger.replace(f"@{ANY_INSTANCE}.", "@.")
+            configured = _as_configured(trigger)
             yield (
                 f'{unit.name} starts {configured}, which is not in "units", so that can start a'
                 " second instance on a former owner; list it before the service"
             )
+
+
+def _unwatched_services(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
+    """Yield a warning for each unlisted service that can keep crashing behind an active socket."""
+    listed = {unit["Id"] for unit in units}
+    sockets = {
+        service: unit.name
+        for unit in units
+        for service in unit.names("Triggers")
+        if unit.name.endswith(".socket") and service not in listed
+    }
+    for name, service in systemd.show(sockets, "Restart").items():
+        if service["Restart"] not in ("", "no"):
+            yield (
+                f'{sockets[name]} starts {_as_configured(name)}, which is not in "units", so its'
+                ' crashes cause no failover; list it after the socket, or test it with "verify"'
+            )
+
+
+def _as_configured(name: str) -> str:
+    """Return the template for the instance by which it was queried, or the name itself."""
+    return name.replace(f"@{ANY_INSTANCE}.", "@.")
 
 
 def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
@@ -94,7 +118,7 @@ def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
     names = (name for unit in units for name in (unit.name, *unit.parts) if name.endswith(".timer"))
     for name, timer in systemd.show(names, "Persistent,TimersCalendar").items():
         if timer["Persistent"] == "yes" and timer["TimersCalendar"]:
-            configured = name.replace(f"@{ANY_INSTANCE}.", "@.")
+            configured = _as_configured(name)
             yield (
                 f"{configured} has Persistent=true, and each host records only its own runs, so a"
                 " new owner can repeat a finished run; set Persistent=false under [Timer] with:"
@@ -126,8 +150,7 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
 
 def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
     spans = {
-        one.name.replace(f"@{ANY_INSTANCE}.", "@."): one["TimeoutStopUSec"] or one["TimeoutUSec"]
-        for one in units
+        _as_configured(one.name): one["TimeoutStopUSec"] or one["TimeoutUSec"] for one in units
     }
     slow = [
         f"{name} ({span})" for name, span in spans.items() if seconds(span) > system.hook_timeout

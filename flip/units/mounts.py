@@ -1,4 +1,4 @@
-"""Finds the mounts that an acquisition starts, but a release does not stop. It blocks."""
+"""Finds the mounts that a system uses, but does not list. It blocks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from flip.units.dependencies import STARTERS, STARTS, boot_starter, pulled_in
 from flip.units.systemd import Systemd
 
 INSTANCE_LIMIT = 32  # per template; systemd must load each instance while a review waits
-UNIT_PROPERTIES = ",".join((*STARTS, "ConsistsOf,BoundBy"))
+UNIT_PROPERTIES = ",".join((*STARTS, "ConsistsOf,BoundBy,Requisite"))
 MOUNT_PROPERTIES = ",".join((*STARTERS, "LoadState,FragmentPath,Type"))
 # File systems that several hosts can have at once: virtual, read-only, network and cluster ones.
 HARMLESS_TYPES = frozenset((
@@ -24,7 +24,7 @@ HARMLESS_TYPES = frozenset((
 
 
 def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
-    """Yield a warning for each mount that a former owner of the system would keep."""
+    """Yield a warning for each mount that a former owner would keep, or a new one would lack."""
     names = (
         instance(unit, datum) for unit in system.units for datum in system.data[:INSTANCE_LIMIT]
     )
@@ -41,6 +41,15 @@ def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
                 f'{starters[name]} starts {name}, which is not in "units", so a former owner keeps'
                 f" it mounted, which can corrupt a shared disk; list it first in {place}, or mount"
                 " it at boot if each host has its own"
+            )
+    users = {name: unit.name for unit in managed for name in unit.names("Requisite")}
+    unstarted = users.keys() - released - starters.keys()
+    needed = sorted(name for name in unstarted if name.endswith(".mount"))
+    for name, mount in systemd.show(needed, MOUNT_PROPERTIES).items():
+        if mount["FragmentPath"] and boot_starter(systemd, mount) is None:
+            yield (
+                f'{users[name]} needs {name}, which is not in "units", so nothing mounts it on a'
+                f" new owner; list it first in {place}"
             )
 
 

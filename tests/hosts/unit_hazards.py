@@ -92,6 +92,27 @@ class WarningTests(HostCase):
         assert_that(self.state("srv-data.mount"), equal_to("inactive"))
         assert_that(self.state("srv-x.mount"), equal_to("active"))
 
+    def test_unlisted_halves_of_a_pair_are_named_until_the_remedy(self):
+        self.host.write("/etc/fstab", FSTAB)
+        needs = "[Unit]\nRequires=app.socket\nRequisite=srv-data.mount\n"
+        self.install_units(
+            {
+                "app.socket": "[Socket]\nListenStream=8001\n",
+                "app.service": f"{needs}{IDLE}Restart=always\n",
+            }
+        )
+        self.host.run(INSTALL)
+        self.init()
+        self.host.run(ENABLE)
+        for units, unlisted in (
+            (["app.socket"], {"app.service", "srv-data.mount"}),
+            (["srv-data.mount", "app.service"], {"app.socket"}),
+            (["srv-data.mount", "app.socket", "app.service"], set()),
+        ):
+            for output in self.apply(*units):
+                named = re.findall(r"(\S+),\s+which\s+is\s+not\s+in", output)
+                assert_that(set(named), equal_to(unlisted), output)
+
 
 class OrderingTests(HostCase):
     def test_start_waits_for_no_job_and_a_shutdown_still_waits_for_flip(self):

@@ -72,5 +72,14 @@ class UnlistedMountTests(UnitsCase):
             self.install_mount(**properties)
             assert_that(self.warned("a.service"), empty(), str(properties))
 
+    def test_mount_that_is_needed_but_never_started_is_found(self):
+        self.systemd.set("a.service", Requires="", Requisite=MOUNT)
+        for kind in ("ext4", "nfs4"):
+            self.install_mount(RequiredBy="", Type=kind)
+            assert_that(self.warned("a.service"), equal_to([MOUNT]))
+        assert_that(self.warned(MOUNT, "a.service"), empty())
+        self.install_mount(WantedBy="sysinit.target")
+        assert_that(self.warned("a.service"), empty())
+
     def test_replicas_raise_nothing(self):
         assert_that(self.warned("a.service", type="replicate"), empty())
