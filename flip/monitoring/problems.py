@@ -226,6 +226,9 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
         if system["unserved"] and status["in_touch"] and ahead:
             doubt = f"any node serves {few(system['unserved'], NAMED)}"
             yield _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
+        elif system["unserved"] and status["in_touch"] and _lacks_primary(status, name):
+            action = "No role check passes; 'flip status' on each node has the reason"
+            yield _unserved(name, system)._replace(action=action)
         elif system["unserved"] and status["in_touch"]:
             yield _unserved(name, system)
         elif system["unserved"]:
@@ -240,6 +243,17 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
             data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
             text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
             yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+
+
+def _lacks_primary(status: NodeStatus, system: str) -> bool:
+    """Return whether a system has a role check that passes on no online node."""
+    absent = _absent(status)
+    roles = {
+        member["systems"][system].get("role")
+        for id, member in status["members"].items()
+        if id not in absent and system in member["systems"]
+    }
+    return bool(roles) and roles <= {"standby", "unknown"}
 
 
 def _ahead(status: NodeStatus) -> list[str]:
@@ -258,6 +272,7 @@ def _unserved(name: str, system: DataStatus) -> Alarm:
     """Return the alarm for unserved data points; a host setting may spare some that are held."""
     unserved, hindered = system["unserved"], system.get("hindered", {})
     blocked = system.get("blocked", {})
+    starting = system.get("starting", {})
     held = {id: some for id, data in hindered.items() if (some := sorted({*data} & {*unserved}))}
     spared = {datum for data in held.values() for datum in data}
     vacant = [datum for datum in unserved if datum not in spared]
@@ -270,9 +285,13 @@ def _unserved(name: str, system: DataStatus) -> Alarm:
         f"{id} waits because a different host answers for {few(data, NAMED)}"
         for id, data in blocked.items()
     )
+    parts += (f"{id} has not finished starting {few(data, NAMED)}" for id, data in starting.items())
     alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
     if blocked:
         return alarm._replace(action=f"'flip status' on {min(blocked)} has that host's MAC address")
+    if starting and not held:
+        nodes = few(list(starting), NAMED)
+        return alarm._replace(action=f"See 'flip status' and the service's log on {nodes}")
     action = f"Change the sysctl or flag that 'flip status' names on {few(list(held), NAMED)}"
     return alarm._replace(action=action) if held else alarm
 

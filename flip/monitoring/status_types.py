@@ -216,6 +216,7 @@ class DataStatus(TypedDict):
     incomplete: NotRequired[dict[str, list[str]]]  # by node: the replicas that it is missing
     hindered: NotRequired[dict[str, list[str]]]  # by node: `unserved` only for its host setting
     blocked: NotRequired[dict[str, list[str]]]  # by node: `unserved` for an address conflict
+    starting: NotRequired[dict[str, list[str]]]  # by node: `unserved` until its start succeeds
 
 
 class TroubleFields(TypedDict):

@@ -200,9 +200,10 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
                 lacking = [one for one in lacking if one in lost]
             if lacking:
                 incomplete[id] = lacking
+    unserved = [datum for datum in gaps if datum not in moving]
     return {
         "points": len(system.data),
-        "unserved": [datum for datum in gaps if datum not in moving],
+        "unserved": unserved,
         "twice": twice,
         "unreleased": unreleased,
         "moving": [datum for datum in gaps if datum in moving],
@@ -213,7 +214,21 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
             for id, host in cluster.hosts.items()
             if (blocked := sorted(_of(system, host.impairments.defects.blocked) - anywhere))
         },
+        "starting": {
+            id: starting
+            for id, host in cluster.running.items()
+            if (starting := _starting(host, system, unserved))
+        },
     }
+
+
+def _starting(host: ServerView, system: System, data: list[str]) -> list[str]:
+    """Return those of some data points whose service a host is starting or restarting."""
+    if not system.runs_programs:
+        return []
+    claims = host.claims.get(system.name, {})
+    lost = _of(system, host.impairments.defects.missing)
+    return [datum for datum in data if claims.get(datum) is Phase.TAKING or datum in lost]
 
 
 def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) -> Transitions:

@@ -255,9 +255,10 @@ class Quarantine:
         self._losses[datum] = times, now
         self._feed(QuarantineEvent.VANISHED)
         if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
-            self.given_up[datum] = f"disappeared {times} times"
+            verb = "stopped working" if self._system.units else "disappeared"
+            self.given_up[datum] = f"{verb} {times} times"
             vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
-            self._feed(vanishing, f"{datum} disappeared {times} times")
+            self._feed(vanishing, f"{datum} {self.given_up[datum]}")
 
     def reset(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""

@@ -245,7 +245,7 @@ class _Forecaster:
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
                 self._run_times(system),
                 undrained.get(name, ()),
-                tuple(text for of, text in self._found.hazards if of == name),
+                tuple(self._warnings(system)),
             )
         for name, system in self._config.systems.items():
             if name not in outlooks and (times := self._run_times(system)):
@@ -253,6 +253,19 @@ class _Forecaster:
         dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
         stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
         return Forecast(outlooks, self._found.outdated, dormant, stuck, self._found.subnets)
+
+    def _warnings(self, system: System) -> Iterator[str]:
+        yield from (text for name, text in self._found.hazards if name == system.name)
+        check = system.role_check
+        if check is None or system == self._parts.config.systems.get(system.name):
+            return
+        failure = self._failed.get((system.name, check))
+        if failure is not None and failure.silent:
+            yield (
+                f"the role check gets no answer ({failure.reason}), so nothing is acquired there,"
+                " and a demotion goes unnoticed; if the service works, correct the check or its"
+                ' "standby"'
+            )
 
     def _stays_excluded(self, name: str) -> bool:
         """Return whether the host setting that excludes this node still matters afterwards."""

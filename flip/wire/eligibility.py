@@ -94,6 +94,8 @@ class ExclusionCause(enum.IntEnum):
         """Return the `message` for a system with these `System.started_parts`."""
         if self is ExclusionCause.ALIVE_FAILED and parts:
             return f"{' or '.join(parts)} repeatedly failed to start"
+        if self is ExclusionCause.VANISHING and parts:
+            return f"{' or '.join(parts)} failed repeatedly"
         return self.message
 
     @property

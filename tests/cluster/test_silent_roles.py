@@ -1,6 +1,6 @@
 """Role checks that get no answer (R11), in whole clusters on virtual time."""
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item, is_not
 
 from flip.reconciler import role_states
 from flip.simulation.world import Violation
@@ -65,6 +65,8 @@ class SilentOwnerTests(SilenceCase):
         self.world.heal()
         self.do("hang-check n0")
         self.expect_owners()
+        self.on("n2", "health")
+        assert_that(self.out.getvalue(), contains_string("No role check passes"))
         assert_that(self.on("n2", "move ip n0"), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("gets no answer"))
         self.answer_again("n0")
@@ -98,6 +100,23 @@ class SilentOwnerTests(SilenceCase):
         assert_that(apply(self.world, "n1", describe(check=THREE_RESULTS))["moves"], empty())
         self.world.run(QUIET)
         assert_that(self.hooks_since(began), empty())
+
+    def test_review_warns_where_a_changed_system_gets_no_answer(self):
+        for id, before in (("n0", {"data": ["d0", "d1"]}), ("n1", {"check": TWO_RESULTS})):
+            self.begin(**before)
+            self.do(f"fail-check {id}/ip/primary")
+            changed = describe(check=THREE_RESULTS)
+            warning = contains_string(f"on {id}, the role check gets no answer")
+            assert_that(apply(self.world, "n2", changed)["doubts"], has_item(warning))
+            self.world.run(QUIET)
+            unrelated = changed | {"ping_per_interval": 1}
+            assert_that(apply(self.world, "n2", unrelated)["doubts"], is_not(has_item(warning)))
+
+    def test_status_does_not_call_a_silent_owner_ineligible(self):
+        self.begin()
+        self.do("hang-check n0")
+        self.on("n0", "status")
+        assert_that(self.out.getvalue(), contains_string("ip: ROLE UNKNOWN:"))
 
     def test_drain_fails_and_names_the_remedy(self):
         self.begin()

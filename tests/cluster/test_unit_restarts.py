@@ -1,7 +1,9 @@
 """Units that systemd restarts by itself."""
 
-from hamcrest import assert_that, empty, equal_to, has_item, is_not
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
 
+from flip.monitoring.problems import find_problems
+from flip.monitoring.status import status
 from flip.monitoring.unit_restarts import WINDOW
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
@@ -35,6 +37,7 @@ class RestartTests(UnitWatchCase):
             self.end_runs("signal", 1)
             assert_that(self.owners(), equal_to(["n1"]))
             assert_that(self.problems("n0"), equal_to(["quarantined"]))
+            assert_that(self.alarms("n0")["quarantined"], contains_string(UNIT))
 
     def test_crash_that_a_verification_has_found_does_not_count_again(self):
         self.serve(8, check_interval=1000)
@@ -52,6 +55,8 @@ class RestartTests(UnitWatchCase):
         self.services.slow["start", UNIT] = 30
         self.end_runs("signal", 1)
         assert_that(self.problems("n0"), has_item("unserved"))
+        (problem,) = find_problems(status(self.node("n2").parts))
+        assert_that(problem.text, contains_string("n0 has not finished starting d0"))
         self.world.run(40)
         self.assert_stays()
 
@@ -68,6 +73,11 @@ class RestartTests(UnitWatchCase):
         self.serve(3600)
         self.end_runs("success", 1, interval=3 * PERIOD)
         self.assert_stays("unit-restarting")
+
+    def test_verify_still_judges_a_unit_between_two_runs(self):
+        self.serve(3600, verify="test", check_interval=2000)
+        self.end_runs("success", 1)
+        assert_that(self.services[UNIT].works, equal_to(True))
 
     def test_restarts_of_unknown_cause_are_a_warning(self):
         self.serve()

@@ -290,6 +290,8 @@ def _show_systems(status: Status, page: Page) -> None:
             page.paragraph(Cell(f"{name} follows the primary:"), roles)
         if system["standing"] == "standby":
             page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
+        elif roles and system["standing"] == "unknown":  # an owner keeps serving
+            page.paragraph(Cell(f"{name}: ROLE UNKNOWN:", "bold red"), system["ineligible"] or "")
         elif system["ineligible"]:
             standing = _standing(system["standing"], status["status"])
             lead = f"{name}: {standing.upper()}, NOT ELIGIBLE:"
