@@ -233,8 +233,10 @@ class MoveCauses:
 
     def _recovery(self, change: Change, system: str, was: EligibilityState) -> Cause:
         member, waits = change.member, self._waits if was is EligibilityState.RETURNED else None
-        if was is EligibilityState.DRAINED or (waits and waits.undrained(change, system)):
+        if was is EligibilityState.DRAINED:
             return Cause("undrained", f"{member} was undrained")
+        if waits and waits.undrained(change, system):
+            return Cause("undrained", f"manual failback to {member}")
         return Cause("fit", f"{member} is eligible again")
 
 

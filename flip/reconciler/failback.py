@@ -461,7 +461,8 @@ class Failback:
         seconds = self._systems[name].failback
         waited = before.stage is FailbackStage.WAITING
         if state.stage is FailbackStage.WAITING and not (waited and state.since == before.since):
-            ends = "until 'flip undrain'" if math.isinf(seconds) else f"for {seconds:g} s"
+            manual = math.isinf(seconds)
+            ends = "until 'flip move' or 'flip undrain'" if manual else f"for {seconds:g} s"
             names = ", ".join(sorted(state.incumbents))
             text = f"{name}: {self._me} has returned; resources stay on {names} {ends}"
             self._note(name, "returned", text)

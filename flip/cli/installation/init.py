@@ -162,8 +162,9 @@ def _check_leases(config: Config) -> None:
 
     for name, reason in LocalHost(str(config.path)).short_leases(config).items():
         raise UnusableOption(
-            f"the lease of {name} is too short for this host, because {reason}; set that 'lease' in"
-            " the file on the other hosts, and copy the file and its key to this host"
+            f"the lease of {name} is too short for this host, because {reason}; move flip.json and"
+            " flip.key away on the other hosts, and repeat the first 'flip init' on this one. If"
+            " they already run flip, raise 'lease' there, and use 'flip invite'"
         )
 
 
