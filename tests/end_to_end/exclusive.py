@@ -78,6 +78,15 @@ def spans(lines: Sequence[Record]) -> list[Span]:
     return sorted(found)
 
 
+def holders(lines: Sequence[Record]) -> dict[str, set[str]]:
+    """Return the owners of each data point after the last of these records."""
+    held: dict[str, set[str]] = {datum: set() for datum in DATA}
+    for span in spans(lines):
+        if span.ended == float("inf"):
+            held[span.datum].add(span.node)
+    return held
+
+
 def overlaps(found: Sequence[Span]) -> list[str]:
     """Describe every pair of nodes that held the same data point at the same time."""
     return [
@@ -135,28 +144,23 @@ class ExclusiveCluster(Cluster):
 
     def holders(self) -> dict[str, set[str]]:
         """Return the current owners of each data point, according to the hooks."""
-        held: dict[str, set[str]] = {datum: set() for datum in DATA}
-        for span in self.spans():
-            if span.ended == float("inf"):
-                held[span.datum].add(span.node)
-        return held
+        return holders(self.lines())
 
-    def served(self) -> bool:
-        """Return whether each data point has one owner, whose `alive` hook has ended."""
-        done = {
-            (line.node, line.datum)
-            for line in self.lines()
-            if (line.event, line.phase) == ("alive", "end")
-        }
-        return all(
-            len(ids) == 1 and (next(iter(ids)), datum) in done
-            for datum, ids in self.holders().items()
-        )
+    def serving(self) -> set[str]:
+        """Return the owners if each data point has one whose `alive` has ended; otherwise none."""
+        lines = self.lines()  # once, because a hook may end between two readings
+        latest = {(line.node, line.datum): (line.event, line.phase) for line in sorted(lines)}
+        owners = set()
+        for datum, ids in holders(lines).items():
+            if [latest[id, datum] for id in ids] != [("alive", "end")]:
+                return set()
+            owners |= ids
+        return owners
 
     def await_served(self, limit: float = 20, *, without: str | None = None) -> None:
         """Wait until every data point is held by one node, and none by `without`."""
         self.wait(
-            lambda: self.served() and not any(without in ids for ids in self.holders().values()),
+            lambda: (owners := self.serving()) and without not in owners,
             limit,
             lambda: f"one owner each, but {self.holders()}",
         )
@@ -164,7 +168,7 @@ class ExclusiveCluster(Cluster):
     def await_default_placement(self, limit: float = 30) -> None:
         """Wait until each node holds one data point."""
         self.wait(
-            lambda: self.served() and set().union(*self.holders().values()) == set(IDS),
+            lambda: self.serving() == set(IDS),
             limit,
             lambda: f"one each, but {self.holders()}",
         )

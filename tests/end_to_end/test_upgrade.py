@@ -134,8 +134,7 @@ class HandoverTests(ReleaseTestCase):
         self.prepare(cluster)
 
         def shared():
-            owners = set().union(*cluster.holders().values())
-            return cluster.served() and owners == {"flip", "flip1"}
+            return cluster.serving() == {"flip", "flip1"}
 
         self.start_mixed(*IDS)
         cluster.wait(shared, 30, "both nodes serve")
