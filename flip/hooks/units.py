@@ -106,9 +106,8 @@ class Unit:
 
     @property
     def awaits_restart(self) -> bool:
-        """True if the unit has failed, and systemd has yet to restart it."""
-        failed = self["Result"] not in ("success", "")
-        return failed and self["ActiveState"] == "activating" and not self.busy
+        """True if the unit has exited, and systemd has yet to restart it."""
+        return self["ActiveState"] == "activating" and not self.busy
 
     @property
     def stopped(self) -> bool:
@@ -186,7 +185,7 @@ def start(names: list[str]) -> Steps[None]:
     yield from _stop_triggers(triggers)
     yield from stop(later)
     if first < len(units) and units[first].awaits_restart:
-        # A start would wait for RestartSec, and so keep failures too far apart for a quarantine.
+        # A start would wait for RestartSec, which prolongs the outage and delays a quarantine.
         yield "stop", ALONE, "--", units[first].name
     for unit in (*triggers, *units[first:]):
         if unit["ActiveState"] == "failed":

@@ -227,7 +227,7 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
             doubt = f"any node serves {few(system['unserved'], NAMED)}"
             yield _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
         elif system["unserved"] and status["in_touch"] and _lacks_primary(status, name):
-            action = "No role check passes; 'flip status' on each node has the reason"
+            action = "No node can serve as primary; 'flip status' on each node has the reason"
             yield _unserved(name, system)._replace(action=action)
         elif system["unserved"] and status["in_touch"]:
             yield _unserved(name, system)
@@ -246,14 +246,14 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
 
 
 def _lacks_primary(status: NodeStatus, system: str) -> bool:
-    """Return whether a system has a role check that passes on no online node."""
+    """Return whether a system has a role check, and no online node is a usable primary."""
     absent = _absent(status)
     roles = {
         member["systems"][system].get("role")
         for id, member in status["members"].items()
         if id not in absent and system in member["systems"]
     }
-    return bool(roles) and roles <= {"standby", "unknown"}
+    return bool(roles) and roles <= {"standby", "unknown", "stale", "barred"}
 
 
 def _ahead(status: NodeStatus) -> list[str]:
@@ -285,7 +285,9 @@ def _unserved(name: str, system: DataStatus) -> Alarm:
         f"{id} waits because a different host answers for {few(data, NAMED)}"
         for id, data in blocked.items()
     )
-    parts += (f"{id} has not finished starting {few(data, NAMED)}" for id, data in starting.items())
+    parts += (
+        f"{id} is still starting or restarting {few(data, NAMED)}" for id, data in starting.items()
+    )
     alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
     if blocked:
         return alarm._replace(action=f"'flip status' on {min(blocked)} has that host's MAC address")

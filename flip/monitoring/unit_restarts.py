@@ -7,6 +7,7 @@ worker that recycles itself, so it can only raise a warning.
 from __future__ import annotations
 
 import shlex
+from collections import Counter
 from collections.abc import Iterator, Mapping
 
 import msgspec
@@ -36,12 +37,16 @@ class RestartHistory(msgspec.Struct, frozen=True):
     times: tuple[float, ...] = ()
     absences: int = 0
 
-    def updated(self, unit: RestartingUnit, now: float) -> RestartHistory:
-        """Return the history after a survey."""
+    def updated(self, unit: RestartingUnit, now: float, crashes: int = 0) -> RestartHistory:
+        """Return the history after a survey.
+
+        :param crashes: those since the last survey. systemd's counter omits each one after which
+            flip was the first to restart the unit.
+        """
         was_reset = unit.restarts < self.count  # by a stop and a start
         added = unit.restarts if was_reset else unit.restarts - self.count
         times = [time for time in self.times if now - time < WINDOW]
-        times += [now] * min(added, REPEATED)
+        times += [now] * min(max(added, crashes), REPEATED)
         absences = 0 if unit.active else self.absences + 1
         return RestartHistory(unit.restarts, tuple(times[-REPEATED:]), absences)
 
@@ -62,16 +67,19 @@ class UnitRestarts:
         self._make_source = crash_source
         self._source: CrashSource | None = None
         self._units: Mapping[str, RestartingUnit] = {}
+        self._crashes: Counter[str] = Counter()  # by unit, since the last survey
 
     def surveyed(self, units: Mapping[str, RestartingUnit]) -> None:
         """Take note of the units with `Restart=` in a survey that systemd has answered."""
         self._units = units
+        now = self._clock.seconds()
         before = self.histories
         self.histories = {}
         for _system, _datum, name in self._held():
             if unit := units.get(name):
                 history = before.get(name, RestartHistory(unit.restarts))
-                self.histories[name] = history.updated(unit, self._clock.seconds())
+                self.histories[name] = history.updated(unit, now, self._crashes[name])
+        self._crashes.clear()
         if units and self._source is None and self._make_source is not None:
             self._source = self._make_source(self._crashed)
         if self._source is not None:
@@ -98,7 +106,7 @@ class UnitRestarts:
         if history is None:
             return None
         if len(history.times) >= REPEATED:
-            return f"systemd has restarted {name} at least {REPEATED} times in {WINDOW / 60:g} min"
+            return f"{name} has restarted at least {REPEATED} times in {WINDOW / 60:g} min"
         if history.absences >= ABSENCES and system not in self._reconciler.pauses:
             return f"{name} has exited, and is not active again yet"
         return None
@@ -106,6 +114,7 @@ class UnitRestarts:
     def _crashed(self, service: str, result: str) -> None:
         for system, datum, name in list(self._held()):
             if name in self._units and self._units[name].id == service:
+                self._crashes[name] += 1
                 self._reconciler.systems[system].crashed(datum, f"{name} has failed ({result})")
 
     def _held(self) -> Iterator[tuple[str, str, str]]:

@@ -67,7 +67,7 @@ class ExclusionCause(enum.IntEnum):
         5,
         _State.RETURNED,
         "returned",
-        "failback is deferred; run 'flip undrain' to fail back now",
+        "failback is deferred; run 'flip move' or 'flip undrain' to fail back now",
     )
     DRAINED = 6, _State.DRAINED, "drained", "drained until 'flip undrain'"
     RESTARTING = 7, _State.FAILING, "restarting", "handing over for a restart"

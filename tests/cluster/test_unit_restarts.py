@@ -56,7 +56,7 @@ class RestartTests(UnitWatchCase):
         self.end_runs("signal", 1)
         assert_that(self.problems("n0"), has_item("unserved"))
         (problem,) = find_problems(status(self.node("n2").parts))
-        assert_that(problem.text, contains_string("n0 has not finished starting d0"))
+        assert_that(problem.text, contains_string("n0 is still starting or restarting d0"))
         self.world.run(40)
         self.assert_stays()
 
@@ -68,6 +68,21 @@ class RestartTests(UnitWatchCase):
         self.assert_stays("unit-restarting")
         self.world.run(WINDOW)
         self.assert_stays()
+
+    def test_crashes_too_rare_for_a_quarantine_are_a_warning_and_count_once(self):
+        for restart_delay in (0.0001, 8):  # in the second case, flip restarts the unit first
+            self.serve(restart_delay)
+            self.end_runs("signal", 2, interval=70)
+            self.assert_stays()
+            self.end_runs("signal", 1, interval=70)
+            self.assert_stays("unit-restarting")
+
+    def test_repair_does_not_wait_for_an_earlier_unit_between_two_runs(self):
+        self.serve(3600, units=[UNIT, "web.service"], check_interval=2000)
+        self.end_runs("success", 1)
+        self.services.crash([self.services["web.service"]])
+        self.world.run(5)
+        assert_that(self.services["web.service"].works, equal_to(True))
 
     def test_long_wait_for_a_restart_is_a_warning(self):
         self.serve(3600)

@@ -44,10 +44,10 @@ class HookTests(SynchronousTestCase):
         self.activate()
         assert_that(self.hook("alive", RESTART, *STACK), equal_to((0, STOPS + STARTS)))
 
-    def test_start_cancels_the_restart_delay_only_after_a_failure(self):
-        for result, jobs in (("signal", ["stop c.service"]), ("success", [])):
+    def test_start_cancels_the_restart_delay_but_joins_a_running_start(self):
+        for job, jobs in (("", ["stop c.service"]), (7, [])):
             self.activate()
-            self.systemd.set("c.service", ActiveState="activating", Result=result)
+            self.systemd.set("c.service", ActiveState="activating", Job=job)
             assert_that(self.hook("alive"), equal_to((0, [*jobs, "start c.service"])))
 
     def test_start_ends_at_the_first_failure(self):
