@@ -96,8 +96,9 @@ def step(state: RoleState, view: RoleView) -> RoleState:
     # A time from before a reboot only shortens the measured overlap.
     since = view.now if state.since is None else min(state.since, view.now)
     # An owner that is silent but not voted down may have crashed, and this node been promoted.
-    peer = view.peers[other]
-    certain = view.ready and (state.served or (peer.responds and peer.role.passes))
+    peer = view.peers.get(other)
+    overlaps = peer is not None and peer.responds and peer.role.passes
+    certain = view.ready and (state.served or overlaps)
     return replace(state, since=since, barred=certain and view.now >= since + OVERLAP)
 
 
@@ -143,7 +144,8 @@ def rival(state: RoleState, view: RoleView) -> str | None:
     """Return the peer to which a node defers if its own check passes, or None.
 
     A node that was promoted replaces an owner that is absent or has stepped down. A former owner
-    that has not been demoted lacks that owner's writes, and never replaces it.
+    that has not been demoted lacks that owner's writes, and never replaces it, even if it has been
+    removed from the configuration.
     """
     term, peers = state.term, {id: peer for id, peer in view.peers.items() if peer.listed}
     owner = peers.get(term.owner)
@@ -152,7 +154,7 @@ def rival(state: RoleState, view: RoleView) -> str | None:
         if not stepped_down:
             return term.owner
     stale = state.served and term.owner != view.me
-    replaced_by = term.owner if stale and owner is not None else None
+    replaced_by = term.owner if stale else None
     if view.holds or (term.appointed and term.owner == view.me):
         return replaced_by
     for id, peer in peers.items():

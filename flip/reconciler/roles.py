@@ -115,11 +115,16 @@ class Roles:
     def foresee(self, config: Config, name: str) -> str | None:
         """Return why this node would be excluded after `switch`, whatever the running peers do."""
         state = self._inherited(config.systems)[0][name]
-        if state.barred:
-            return ExclusionCause.BARRED.message
-        owner = state.term.owner
-        stale = state.served and owner != config.id and owner in config.servers_of(name)
-        return ExclusionCause.BARRED.message if stale else None
+        stale = state.served and state.term.owner != config.id
+        return ExclusionCause.BARRED.message if state.barred or stale else None
+
+    def barred_twins(self, config: Config, name: str) -> list[str]:
+        """Return the systems with the same role check that exclude this node, unlike this one."""
+        if self.foresee(config, name):
+            return []
+        probe = _probe(config.systems[name])
+        twins = (other for other in config.me.systems if _probe(config.systems[other]) == probe)
+        return [twin for twin in twins if self.foresee(config, twin)]
 
     def checked(self, system: str, passes: bool | None) -> None:
         """Handle the state of a system's role check; None stands for no answer."""
@@ -155,25 +160,19 @@ class Roles:
         """Yield an alarm for each system whose primary is silent, not unique or not served."""
         for name, state in self.states.items():
             view = self._view(name)
-            if silent := self._silent_holders(name, view):
-                text = (
-                    f"{name}: the role check gets no answer on {few(silent)}, which remains the"
-                    " owner until a different node is promoted"
-                )
-                yield Alarm(AlarmCode.PRIMARY_SILENT, text, name, name)
+            silent = self._silent_holders(name, view)
             roles = {id: peer.role for id, peer in view.peers.items() if peer.responds}
             roles[view.me] = role_states.role_of(state, view)
             passing = sorted(id for id, role in roles.items() if role.passes)
             barred = [id for id in passing if roles[id] is ServiceRole.BARRED]
             move = f"'flip move {name} NODE'"
-            has_successor = state.term.owner in self._config.servers_of(name)
             if len(passing) > 1:
                 text = f"{name}: the role check passes on more than one node: {few(passing)}"
                 text += f"; {state.term.owner} is the owner" if state.term.owner in passing else ""
                 text += f"; barred: {few(barred)}" if barred else ""
                 action = f"Demote all but the owner, or choose a different one with {move}"
                 yield Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
-            elif barred or (has_successor and ServiceRole.STALE in roles.values()):
+            elif barred or ServiceRole.STALE in roles.values():
                 text = (
                     f"{name}: the role check passes on {passing[0]}, but it may lack what was"
                     f" written to {state.term.owner or 'a different primary'}"
@@ -190,6 +189,12 @@ class Roles:
                 )
                 action = f"Stop flip on {few(outdated)}, and upgrade or repair it"
                 yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+            if silent:  # last, because its remedy does not help beside a stale primary
+                text = (
+                    f"{name}: the role check gets no answer on {few(silent)}, which remains the"
+                    " owner until a different node is promoted"
+                )
+                yield Alarm(AlarmCode.PRIMARY_SILENT, text, name, name)
 
     def _silent_holders(self, name: str, view: RoleView) -> list[str]:
         holders = [id for id, peer in view.peers.items() if peer.holds]

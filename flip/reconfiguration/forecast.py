@@ -259,6 +259,11 @@ class _Forecaster:
         check = system.role_check
         if check is None or system == self._parts.config.systems.get(system.name):
             return
+        for twin in self._reconciler.roles.barred_twins(self._config, system.name):
+            yield (
+                f"{twin} has the same role check and knows that the service is stale, but this"
+                f" system could be served there; demote it first, or add the resources to {twin}"
+            )
         failure = self._failed.get((system.name, check))
         if failure is not None and failure.silent:
             yield (

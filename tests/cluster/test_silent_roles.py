@@ -66,7 +66,7 @@ class SilentOwnerTests(SilenceCase):
         self.do("hang-check n0")
         self.expect_owners()
         self.on("n2", "health")
-        assert_that(self.out.getvalue(), contains_string("No role check passes"))
+        assert_that(self.out.getvalue(), contains_string("No node can serve as primary"))
         assert_that(self.on("n2", "move ip n0"), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("gets no answer"))
         self.answer_again("n0")
@@ -147,6 +147,7 @@ class ReplacedPrimaryTests(SilenceCase):
         self.do("hang-check n1")
         self.boot("n0")
         self.expect_owners("n1")
+        assert_that(next(iter(self.problems("n2"))), equal_to("primary-barred"))
 
     def test_slow_boot_does_not_clear_staleness(self):
         for check in (THREE_RESULTS, TWO_RESULTS):
@@ -167,6 +168,33 @@ class ReplacedPrimaryTests(SilenceCase):
         self.expect_owners()
         assert_that(self.on("n0", "move ip n0"), equal_to(0), self.err.getvalue())
         self.expect_owners("n0")
+
+    def test_former_primary_stays_stale_when_its_successor_is_removed(self):
+        unlisted = describe(check=THREE_RESULTS)
+        unlisted["servers"]["n1"]["systems"] = []
+        removed = describe(check=THREE_RESULTS)
+        del removed["servers"]["n1"]
+        for file in (unlisted, removed):
+            self.begin()
+            self.fail_over()
+            self.do("reboot n1")
+            self.boot("n0")
+            assert_that(apply(self.world, "n2", file, force=True)["moves"], empty())
+            self.world.run(QUIET)
+            self.expect_owners()
+            assert_that(self.problems("n2"), has_item("primary-barred"))
+            assert_that(self.on("n0", "move ip n0"), equal_to(0), self.err.getvalue())
+            self.expect_owners("n0")
+
+    def test_review_warns_that_a_new_system_does_not_share_a_bar(self):
+        self.bar()
+        file = describe(check=THREE_RESULTS)
+        systems = file["cluster"]["system"]
+        systems["second"] = systems["ip"] | {"data": ["d1"]}
+        for id in ("n0", "n1"):
+            file["servers"][id]["systems"] = list(systems)
+        doubts = apply(self.world, "n2", file, dry=True)["doubts"]
+        assert_that(doubts, has_item(contains_string("second: on n0, ip has the same role check")))
 
     def test_former_primary_does_not_replace_a_successor_whose_port_is_closed(self):
         self.begin(check=TWO_RESULTS)

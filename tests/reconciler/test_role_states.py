@@ -169,9 +169,10 @@ class RaceTests(SynchronousTestCase):
         now = view(b=RolePeer(STANDBY, self.LATER), c=RolePeer(PRIMARY, self.LATER))
         assert_that(rival(step(self.OWNER, now), now), equal_to("c"))
 
-    def test_owner_that_left_the_system_is_no_rival(self):
+    def test_owner_that_left_the_system_keeps_out_only_a_former_owner(self):
         now = view(b=RolePeer(UNKNOWN, self.LATER, listed=False))
-        assert_that(rival(step(self.OWNER, now), now), none())
+        assert_that(rival(step(self.OWNER, now), now), equal_to("b"))
+        assert_that(rival(step(RoleState(), now), now), none())
 
     def test_silent_owner_is_no_evidence_of_an_overlap(self):
         now = view(now=OVERLAP, b=RolePeer(PRIMARY, self.LATER, responds=False))

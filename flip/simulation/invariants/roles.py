@@ -195,7 +195,8 @@ class FollowsPrimary(Invariant):
         for id, machine in self.world.machines.items():
             if id not in servers:
                 history.denied[id] = self.world.now
-                if id in history.served or id in history.known:
+                listed = name in machine.config.me.systems and not machine.retired
+                if listed and (id in history.served or id in history.known):
                     history.replaced.clear()  # it may have been their successor
                 history.forgive(id)
                 continue
