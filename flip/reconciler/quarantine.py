@@ -67,7 +67,7 @@ from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 
-LOSSES = 3  # disappearances of a data point, each within `CALM` of the last, before quarantine
+LOSSES = 3  # disappearances before quarantine; working for `CALM` begins a new count
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart
 VERIFYING = "verify", VERIFY_SERVICE
 HOLDING_HOOKS = "alive", "down", *VERIFYING  # the causes of a quarantine
@@ -163,8 +163,8 @@ class Quarantine:
 
     def memory(self) -> QuarantineMemory:
         """Return the state for the next run."""
-        recently = self._clock.seconds() - CALM
-        losses = {datum: one for datum, one in self._losses.items() if one[1] > recently}
+        points = self._system.points
+        losses = {datum: loss for datum, loss in self._losses.items() if datum in points}
         given_up = dict(self.given_up)
         return QuarantineMemory(self.state, self._version, given_up, losses, self._tolerated)
 
@@ -241,17 +241,20 @@ class Quarantine:
             self.given_up[datum] = error
             self._feed(GaveUp(ExclusionCause.ALIVE_FAILED, datum, self._holds_any()))
 
-    def lost(self, datum: str) -> None:
+    def lost(self, datum: str, failing_for: float = 0.0) -> None:
         """Record that a held resource disappeared and is being restored.
 
         After repeated losses this node yields, if a peer can take over. When all nodes are equally
         affected, the last one keeps the resource.
+
+        :param failing_for: the seconds for which it is known not to have worked.
         """
         now = self._clock.seconds()
         times, last = self._losses.get(datum, (0, -math.inf))
         if now - last < BRIEF:
             return
-        times = times + 1 if now - last < CALM else 1
+        worked_for = now - last - failing_for
+        times = times + 1 if worked_for < CALM else 1
         self._losses[datum] = times, now
         self._feed(QuarantineEvent.VANISHED)
         if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
@@ -259,6 +262,13 @@ class Quarantine:
             self.given_up[datum] = f"{verb} {times} times"
             vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
             self._feed(vanishing, f"{datum} {self.given_up[datum]}")
+
+    def repaired(self, datum: str) -> None:
+        """Keep the time that a slow repair has taken from counting as time without failure."""
+        if datum in self._losses:
+            times, last = self._losses[datum]
+            # Less `BRIEF`, so that a crash right after the start counts as a new one.
+            self._losses[datum] = times, max(last, self._clock.seconds() - BRIEF)
 
     def reset(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""

@@ -114,6 +114,11 @@ class Starts:
                 reason=reason,
             )
 
+    def age(self, datum: str) -> float:
+        """Return the age in seconds of a start that no verification has confirmed, or 0."""
+        start = self._starts.get(datum)
+        return 0.0 if start is None else self._clock.seconds() - start.since
+
     def take_due(self) -> list[str]:
         """Return the data points to verify early now, and schedule a pass for the next ones.
 

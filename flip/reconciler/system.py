@@ -554,6 +554,7 @@ class SystemReconciler:
             elif end is AttemptResult.HELD and holding.phase is Phase.HELD:
                 if holding.lost or holding.repair is not ServiceRepair.NONE:
                     self.starts.add(datum, repair=True)
+                    self.quarantine.repaired(datum)
                 self._resource_table.announced(datum)
             elif end is AttemptResult.GONE:
                 gone.append(datum)

@@ -247,7 +247,15 @@ class Verification:
         """Verify a held data point, and schedule `alive` if it is missing."""
         if await self._verify(datum, holding) is False:
             holding.again = holding.missing = True
-            self._quarantine.lost(datum)
+            self._quarantine.lost(datum, self._failing_for(datum, holding))
+
+    def _failing_for(self, datum: str, holding: Holding) -> float:
+        """Return the seconds for which a missing data point has failed every verification."""
+        system = self._resource_table.system
+        tolerated = 0.0
+        if system.verify_check is not None and holding.repair is ServiceRepair.RESTART:
+            tolerated = (system.verify_check.fall - 1) * system.check_interval
+        return max(tolerated, self.starts.age(datum))
 
     async def _verify(self, datum: str, holding: Holding) -> bool | None:
         """Return whether the resource is present, or None if that remains open."""

@@ -140,3 +140,50 @@ class RestartTests(UnitWatchCase):
         self.assert_stays("unit-restarting")
         self.end_runs("signal", 3)
         assert_that(self.owners(), equal_to(["n1"]))
+
+
+class SlowRepairTests(UnitWatchCase):
+    """Only the time in which a service works keeps its failures from adding up."""
+
+    def hang_after(self, seconds, **verify):
+        """Make the unit on n0 hang after each start, until the third restart or a failover."""
+        self.serving(verify={"run": "test", "timeout": 1000, **verify})
+        services = self.world["n0"].services
+        unit = services[UNIT]
+        for _ in range(3):
+            assert_that(self.owners(), equal_to(["n0"]))
+            self.world.run(seconds)
+            services.hang(unit)
+            self.world.run_until(lambda: unit.works or self.owners() == ["n1"], 200)
+        self.world.run(2)
+
+    def test_slow_start_does_not_prevent_a_quarantine(self):
+        self.serving()
+        services = self.world["n0"].services
+        services.slow["start", UNIT] = 70
+        for _ in range(3):
+            self.world.run_until(lambda: services[UNIT].works, 80)
+            self.world.run(4)
+            services.crash([services[UNIT]])
+        self.world.run(5)
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_high_fall_does_not_prevent_a_quarantine(self):
+        self.hang_after(5, interval=10_000, fall=7)
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_long_interval_does_not_spare_a_service_that_never_passes(self):
+        self.hang_after(0, interval=70_000, fall=1)
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_service_that_works_for_a_minute_in_between_stays(self):
+        self.hang_after(65, interval=10_000, fall=7)
+        assert_that(self.owners(), equal_to(["n0"]))
+
+    def test_service_is_unserved_after_its_second_failure_in_a_row(self):
+        self.serving(verify={"run": "test", "interval": 5000, "timeout": 1000, "fall": 3})
+        services = self.world["n0"].services
+        for tick in range(80):
+            self.world.schedule(tick / 2, lambda: services.hang(services[UNIT]))
+        self.world.run(38)
+        assert_that(self.problems("n2"), has_item("unserved"))

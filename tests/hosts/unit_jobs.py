@@ -98,6 +98,23 @@ class JobTests(ClusterCase):
             self.wait_for_alarm(owner, "quarantined")
             owner.run(f"rm /run/exit; flip move service {standby}; flip retry; flip undrain")
 
+    def test_service_that_never_passes_is_unserved_and_fails_over_despite_a_high_fall(self):
+        self.install({"app.service": APP})
+        self.serve(["app.service"])
+        owner, standby = next(self.each_owner())
+        configuration = json.loads(owner.run("flip config 2> /dev/null"))
+        verify = {"run": ["test", "!", "-e", "/etc/broken"], "interval": 10_000, "fall": 7}
+        configuration["cluster"]["system"]["service"]["verify"] = verify
+        owner.write("/etc/flip/changed.json", json.dumps(configuration))
+        owner.run("flip apply --yes /etc/flip/changed.json; touch /etc/broken")
+
+        def relapsed():
+            return "still missing after a repair" in owner.attempt("flip status --json").stdout
+
+        wait_until(relapsed, "the second failure", limit=300, interval=2)
+        wait_until(lambda: "[unserved]" in standby.attempt("flip health").stdout, "unserved")
+        wait_until(lambda: self.holders(VIP) == [standby], "a failover", limit=300, interval=1)
+
     def test_move_to_a_unit_that_exits_cleanly_at_once_fails(self):
         self.install({"app.service": f"{APP}\n[Service]\nRestartSec=1h\n"})
         self.serve(["app.service"])
