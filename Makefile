@@ -7,6 +7,7 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
+LAN_TEMP := _trial_temp_lan
 QUICK_TESTS ?= tests.suites.quick
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
@@ -21,7 +22,7 @@ PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
-.PHONY: test-import test-kernel test-managers test-watchdog
+.PHONY: test-import test-kernel test-managers test-watchdog slow-suite lan-suite
 .PHONY: schedules fuzz quiet models lint types format bench failover clean
 
 help:            ## list the targets
@@ -35,7 +36,14 @@ test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS proce
 	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
+	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite; \
+		status=$$?; cat $(LAN_TEMP).log; exit $$status
+
+slow-suite:
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
+
+lan-suite:
+	PYTHONPATH=. $(BIN)/trial --temp-directory=$(LAN_TEMP) tests.suites.lan > $(LAN_TEMP).log 2>&1
 
 test-all: $(STAMP)  ## all tests
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests

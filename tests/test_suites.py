@@ -20,10 +20,11 @@ class SuiteTests(SynchronousTestCase):
     """The suites, loaded as trial loads them."""
 
     def test_every_test_is_in_a_suite_and_only_sampled_ones_in_both(self):
-        quick, slow = (
+        quick, parallel, lan = (
             [test.id() for test in flatten(load(f"tests.suites.{name}"))]
-            for name in ("quick", "slow")
+            for name in ("quick", "slow", "lan")
         )
+        slow = parallel + lan
         tests = list(flatten(load("tests")))
         both = {test.id() for test in tests if has_sample(test)}.intersection(quick)
         assert_that(len(quick) + len(slow) - len(both), equal_to(len(tests)))

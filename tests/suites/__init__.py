@@ -1,7 +1,7 @@
-"""Divides all tests into `tests.suites.quick` (`make test`) and `tests.suites.slow`.
+"""Divides all tests into the suites `quick` (`make test`), and `slow` and `lan` (`make test-slow`).
 
-Both filter what trial discovers by one predicate, so every test is in one of them. A quick test
-with a sample (`tests.samples`) is in both, because `make test` runs only a part of the sample.
+Each filters what trial discovers, so every test is in one of them. A quick test with a sample
+(`tests.samples`) is also in `slow`, because `make test` runs only a part of the sample.
 """
 
 from unittest import TestSuite
@@ -10,14 +10,15 @@ from twisted.trial.runner import TestLoader
 
 from tests.samples import has_sample
 
+# Only one process at a time may have a LAN. These get a process of their own beside the other slow
+# tests, because trial's workers would wait for each other.
+LAN = ("tests.differential", "tests.interop", "tests.network")
 # Packages, modules, classes or tests. Everything else is quick.
 SLOW = (
+    *LAN,
     "tests.benchmarks",
-    "tests.differential",
     "tests.end_to_end",
-    "tests.interop",
     "tests.models",
-    "tests.network",
     "tests.simulation",
     # Tools and sizes, rather than rules of the daemon.
     "tests.cli.test_init.KernelTests",
@@ -59,14 +60,15 @@ def is_listed(test_id, names):
 
 
 def is_slow(test_id):
-    """Return whether the test with this dotted name belongs to the slow suite."""
+    """Return whether the test with this dotted name belongs to `make test-slow`."""
     return is_listed(test_id, SLOW) and test_id not in REAL_FAILOVERS + RULE_TESTS
 
 
-def select(*, slow):
-    """Return one of the two suites. A module that cannot be imported is a failing test in it."""
+def select(*, slow, lan=False):
+    """Return one of the suites. A module that cannot be imported is a failing test in it."""
     loader = TestLoader()
     tests = flatten(loader.loadByName("tests", recurse=True))
+    tests = (test for test in tests if is_listed(test.id(), LAN) == lan)
     if slow:
         return loader.suiteFactory(test for test in tests if is_slow(test.id()) or has_sample(test))
     return loader.suiteFactory(interleave(test for test in tests if not is_slow(test.id())))

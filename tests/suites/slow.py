@@ -1,4 +1,4 @@
-"""The tests of `make test-slow`."""
+"""The tests of `make test-slow` that run in parallel."""
 
 from tests.suites import select
 
