@@ -106,7 +106,8 @@ def _quarantine(system: System, given_up: dict[str, str], yields: Callable[[], b
             given_up=given_up,
             gave_up=gave_up,
             reset=given_up.clear,
-            lost=lambda datum: None,
+            lost=lambda datum, failing_for=0.0: None,
+            repaired=lambda datum: None,
             stop=lambda: None,
         ),
     )

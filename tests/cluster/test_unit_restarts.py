@@ -176,6 +176,16 @@ class SlowRepairTests(UnitWatchCase):
         self.hang_after(0, interval=70_000, fall=1)
         assert_that(self.owners(), equal_to(["n1"]))
 
+    def test_graceful_restart_keeps_the_count(self):
+        self.serving(verify={"run": "test", "interval": 10_000, "timeout": 1000, "fall": 10})
+        services = self.world["n0"].services
+        for _ in range(2):
+            services.crash([services[UNIT]])
+            self.world.run_until(lambda: services[UNIT].works, 20)
+        services.hang(services[UNIT])
+        schedule_faults(self.world, [read(f"upgrade n0@{self.world.now + 65:.3f}")])
+        self.world.run_until(lambda: self.owners() == ["n1"], 200)
+
     def test_service_that_works_for_a_minute_in_between_stays(self):
         self.hang_after(65, interval=10_000, fall=7)
         assert_that(self.owners(), equal_to(["n0"]))

@@ -74,8 +74,11 @@ class FakeQuarantine:
         if self.yields:
             self.given_up[datum] = error
 
-    def lost(self, datum: str) -> None:
+    def lost(self, datum: str, failing_for: float = 0.0) -> None:
         """Ignore the loss of a resource."""
+
+    def repaired(self, datum: str) -> None:
+        """Ignore the repair of a resource."""
 
     def reset(self) -> None:
         self.given_up.clear()
