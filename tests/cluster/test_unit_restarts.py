@@ -158,12 +158,12 @@ class SlowRepairTests(UnitWatchCase):
         self.world.run(2)
 
     def test_slow_start_does_not_prevent_a_quarantine(self):
-        self.serving()
+        self.serving(check_interval=500)
         services = self.world["n0"].services
         services.slow["start", UNIT] = 70
         for _ in range(3):
             self.world.run_until(lambda: services[UNIT].works, 80)
-            self.world.run(4)
+            self.world.run(0.5)
             services.crash([services[UNIT]])
         self.world.run(5)
         assert_that(self.owners(), equal_to(["n1"]))

@@ -125,8 +125,9 @@ class Hooks:
     def succeed(self, datum: str, system: str = "ip") -> None:
         self.running.pop((system, datum)).callback(HookResult(0.01))
 
-    def fail(self, datum: str, system: str = "ip") -> None:
-        self.running.pop((system, datum)).errback(HookFailed("(exit status 1)"))
+    def fail(self, datum: str, system: str = "ip", status: int = 1) -> None:
+        failure = HookFailed(f"(exit status {status})", exit_status=status)
+        self.running.pop((system, datum)).errback(failure)
 
 
 class Wire:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to
 
+from flip.hooks.failure import BETWEEN_RUNS
 from tests.reconciler.test_verification import EVERY, VerificationCase
 
 
@@ -16,11 +17,11 @@ class StartTests(VerificationCase):
         starts = self.reconciler.systems["ip"].starts.unconfirmed()
         return {datum: start.overdue for datum, start in starts.items()}
 
-    def fail_until_repair(self) -> None:
+    def fail_until_repair(self, status: int = 1) -> None:
         while (started := self.wait(0.25)) != ["alive a"]:
             self.assertLess(self.clock.seconds(), 3 * EVERY)
             if started:
-                self.hooks.fail("a")
+                self.hooks.fail("a", status=status)
 
     def test_early_verifications_end_with_the_first_success(self) -> None:
         for finish in (self.hooks.fail, self.hooks.fail, self.hooks.succeed):
@@ -34,6 +35,11 @@ class StartTests(VerificationCase):
         self.assertApproximates(self.clock.seconds(), EVERY + 0.5, 0.5)
         self.succeed_all()
         assert_that([len(self.events()), self.overdue()], equal_to([1, {"a": True}]))
+
+    def test_no_exit_status_of_a_verify_hook_is_special(self) -> None:
+        """`systemctl is-active` exits with this one for a stopped unit."""
+        self.fail_until_repair(BETWEEN_RUNS)
+        assert_that(len(self.events()), equal_to(1))
 
     def test_single_failure_raises_no_alarm(self) -> None:
         self.wait(1)
