@@ -26,6 +26,7 @@ class Situations:
     :param equipped: whether `alive` and `down` can be run. Otherwise the node acquires nothing,
         even if no other can: it could not drop the claim again.
     :param excluded: whether this node must not serve, even without quorum or a next owner.
+    :param ready: whether it has quorum and is ready, even if its own health is still unknown.
     """
 
     system: System
@@ -39,6 +40,7 @@ class Situations:
     _summaries: dict[Hashable, RivalClaims] = field(default_factory=dict)
     equipped: bool = field(default=True, kw_only=True)
     excluded: bool = field(default=False, kw_only=True)
+    ready: bool = field(default=False, kw_only=True)
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
@@ -148,7 +150,7 @@ class Situations:
             failed=holding.error is not None,
             outdated=holding.outdated is not None,
             wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
-            acting=self.acting or (rivals.served and self._unfounded(holding)),
+            acting=self.acting or (rivals.served and self._yields(holding)),
             planning=cluster_view.ranks.planning(),
             ending=self.ending or self.excluded,
             contested=rivals.contested,
@@ -171,12 +173,14 @@ class Situations:
             return True
         return self.cluster_view.replaced(self.system.name, datum)
 
-    def _unfounded(self, holding: Holding) -> bool:
-        """Return whether a claim exists only because the journal was missing or incomplete.
+    def _yields(self, holding: Holding) -> bool:
+        """Return whether a leftover yields to an owner, although this node is not acting (R4).
 
-        Such a claim yields to any peer that wants the data point, even without quorum (R4).
+        It does not wait for a slow first health check. If it is claimed only because the journal
+        was missing or incomplete, it does not wait for quorum either.
         """
-        return holding.phase in (Phase.UNSURE, Phase.RELEASING) and not holding.recorded
+        is_leftover = holding.phase in (Phase.UNSURE, Phase.RELEASING)
+        return is_leftover and (self.ready or not holding.recorded)
 
 
 def checks_conflicts(system: System) -> bool:

@@ -84,6 +84,7 @@ class SystemReconciler:
         self.placement = placement
         self.quarantine = quarantine
         self.acting = self.ending = self.has_quorum = self._releases = self._excluded = False
+        self._ready = False
         self.dropped: list[str] = []
         self.overlapped: set[str] = set()
         self._resource_table = resource_table
@@ -204,11 +205,12 @@ class SystemReconciler:
         """
         self._mark_own(self.placement.update())
         self._conflict_check.observe(self.system.name, self.placement)
-        before = self.acting, self.ending, self._releases, self._excluded
+        before = self._ready, self.acting, self.ending, self._releases, self._excluded
         # This node's health must be known, and reflected in the placement.
         known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
         keeps = self._cluster_view.keeps_unconfirmed(self.system.name)
-        self.acting = readiness.open and (known or keeps)
+        self._ready = readiness.open
+        self.acting = self._ready and (known or keeps)
         self.has_quorum = readiness.has_quorum
         self._excluded = state is EligibilityState.EXCLUDED
         self._releases = self.placement.candidates.releases and not self._excluded
@@ -220,7 +222,7 @@ class SystemReconciler:
         self.ending = isolated or readiness.leaves(self.system.name)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
-        if (self.acting, self.ending, self._releases, self._excluded) != before:
+        if (self._ready, self.acting, self.ending, self._releases, self._excluded) != before:
             self.mark_all()
 
     def mark(self, data: Iterable[str]) -> None:
@@ -450,6 +452,7 @@ class SystemReconciler:
             ending,
             equipped=table.equipped,
             excluded=self._excluded,
+            ready=self._ready,
         )
 
     def _announcing(self, datum: str, holding: Holding) -> bool:

@@ -149,6 +149,14 @@ class ReplacedPrimaryTests(SilenceCase):
         self.expect_owners("n1")
         assert_that(next(iter(self.problems("n2"))), equal_to("primary-barred"))
 
+    def test_leftover_yields_to_the_owner_before_the_first_result_of_a_check(self):
+        slow = {"interval": 20_000, "timeout": 19_000}
+        for checks in ([ROLE | slow], [LIVE | slow]):
+            self.begin(check=checks)
+            self.do("kill n0", "promote n1", "hang-check n0", seconds=25)
+            self.boot("n0")
+            self.expect_owners("n1")
+
     def test_slow_boot_does_not_clear_staleness(self):
         for check in (THREE_RESULTS, TWO_RESULTS):
             self.begin(check=check)
