@@ -16,7 +16,7 @@ from flip.simulation.placement import Point
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ROLE_CAUSES, EligibilityState, ExclusionCause, eligibility_state
 from flip.wire.messages import Record
-from flip.wire.roles import RoleReport, role_report
+from flip.wire.roles import RoleReport, Term, role_report
 
 
 class Beliefs:
@@ -147,6 +147,10 @@ class Beliefs:
         """Return whether the node must not serve because of its role, or that of a peer."""
         exclusions = self._parts.reconciler.eligibility.exclusions
         return any(name == system and cause in ROLE_CAUSES for name, cause, _ in exclusions)
+
+    def term(self, system: str) -> Term:
+        """Return the latest term that the node knows; its published report may lag."""
+        return self._parts.reconciler.roles.states[system].term
 
     def role_report(self, member: str, system: str) -> RoleReport:
         """Return what a peer, or the node itself, has last reported about its role."""

@@ -239,6 +239,12 @@ class StalePrimaryTests(RoleCase):
         assert_that(self.on("n2", "move ip n0"), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("Promote its service first"))
 
+    def test_owner_moves_the_vip_to_a_barred_node(self):
+        self.bar()
+        self.world.run(QUIET)
+        assert_that(self.on("n1", "move ip n0"), equal_to(0), self.err.getvalue())
+        self.expect_owners("n0")
+
     def test_move_fails_if_a_different_node_is_chosen_meanwhile(self):
         self.begin()
         self.do("promote n1")

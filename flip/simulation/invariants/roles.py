@@ -235,6 +235,9 @@ class FollowsPrimary(Invariant):
         own = beliefs.role_report(machine.id, name).term
         if own.owner != machine.id or self._may_be_standby(history, machine):
             return
+        latest = beliefs.term(name)
+        if latest.appointed and latest.owner != machine.id:
+            return  # `flip move` has just run on this node
         if any(beliefs.role_report(id, name).term > own for id in beliefs.peers):
             return
         if not set(_primaries_known_to(machine, name)) - history.replaced - history.barred:
