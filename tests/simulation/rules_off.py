@@ -441,7 +441,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R4-newcomer": Rule(
         "A claim based only on a missing journal yields to any other node.",
-        [(Situations, "_unfounded", nothing)],
+        [(Situations, "_yields", nothing)],
     ),
     "K5": Rule(
         "Resources of an earlier configuration are released.",
