@@ -4,6 +4,7 @@ from __future__ import annotations
 
 LONGEST_NAME = 255  # bytes; systemd's limit
 RESTART = "--restart"  # before the names, makes `alive` stop the units first
+BETWEEN_RUNS = 3  # the exit status of a check whose unit has not failed, but is not active either
 ORDERING_TARGET = "flip-units.target"  # starts after the units and before flip; see `flip allow`
 _PLAIN = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789:_.")
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 FAILED = 1
 REFUSED = 2  # the data point or the config is invalid, so retrying will not help
-BETWEEN_RUNS = 3  # a check has found a unit that has not failed, but is not active either
 
 
 class HookError(Exception):
     """A hook failure, with a one-line message for the operator and an exit status.
 
-    :ivar status: `FAILED`, `REFUSED` or `BETWEEN_RUNS`.
+    :ivar status: `FAILED`, `REFUSED` or `flip.unit_names.BETWEEN_RUNS`.
     """
 
     def __init__(self, message: str, status: int = FAILED) -> None:

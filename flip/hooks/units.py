@@ -12,8 +12,8 @@ import os
 import sys
 import time
 
-from flip.hooks.failure import BETWEEN_RUNS, FAILED, HookError
-from flip.unit_names import ORDERING_TARGET, RESTART, instance
+from flip.hooks.failure import FAILED, HookError
+from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
 
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
 RESTART_RULES = "Restart,RestartForceExitStatus"

@@ -18,7 +18,6 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import System
 from flip.errors import HookFailed
-from flip.hooks.failure import BETWEEN_RUNS
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
@@ -36,6 +35,7 @@ from flip.reconciler.hook_queue import (
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.resource_table import SYSTEMD_TIMEOUT, Holding, ResourceTable, ServiceRepair
 from flip.reconciler.starts import Starts
+from flip.unit_names import BETWEEN_RUNS
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification

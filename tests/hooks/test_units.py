@@ -10,8 +10,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.hooks import units
-from flip.hooks.failure import BETWEEN_RUNS
-from flip.unit_names import ORDERING_TARGET, RESTART, escape
+from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, escape
 from tests.required import require
 from tests.units.fake import FakeSystemd
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to
 
-from flip.hooks.failure import BETWEEN_RUNS
+from flip.unit_names import BETWEEN_RUNS
 from tests.reconciler.test_verification import EVERY, VerificationCase
 
 
