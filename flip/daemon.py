@@ -22,7 +22,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 
 import flip
-from flip import log
+from flip import log, volatile
 from flip.addresses.hooked import HookedAddresses
 from flip.alarms import AlarmCode
 from flip.assembly import NodeEnvironment, ReconfigurableNode
@@ -57,6 +57,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy
 from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
+from flip.service_files import make_directory
 from flip.units.findings import CrashObserver, CrashSource
 from flip.web.service import WebService
 from flip.wire.seal import stretch
@@ -106,6 +107,7 @@ class Daemon(MultiService):
         self._prepared = self._restarting = False
         self._started = started
         self._not_realtime: str | None = None
+        self._state_dir = config.state_dir
         running_hooks = RunningHooks(config.state_dir / "hooks")
         reexec.set_inheritable(ticket.descriptors if ticket else (), False)
         muted = ticket.muted_hooked if ticket else None
@@ -192,6 +194,7 @@ class Daemon(MultiService):
         _log.info("starting flip {version}", version=flip.__version__)
         for warning in self.node.config.warnings:  # Twisted reserves the event key "warning"
             _log.warn("configuration warning: {doubt}", doubt=warning)
+        self._prepare_records()
         try:
             self.node.setServiceParent(self)
             self.control.setServiceParent(self)
@@ -219,6 +222,23 @@ class Daemon(MultiService):
         size_collector(_data_points(self.node.config))
         if self._not_realtime is not None:
             self._report_priority(self._not_realtime)
+
+    def _prepare_records(self) -> None:
+        """Create what hooks and the lease watchdog need, so that they never write to the disk."""
+        try:
+            make_directory(self._state_dir)
+        except OSError:
+            return  # the node reports an unusable state directory
+        try:
+            volatile.create_directory(self._state_dir)
+        except OSError as error:
+            _log.warn(
+                "cannot record running hooks in memory ({error}), so this node stalls if the disk"
+                " of {path} hangs; give flip's user a tmpfs at {parent}",
+                error=error,
+                path=self._state_dir,
+                parent=volatile.PARENTS[0],
+            )
 
     def _report_priority(self, why: str | None) -> None:
         message = why and f"no real-time priority, so timers may be late on a busy host: {why}"
@@ -282,6 +302,7 @@ class Daemon(MultiService):
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()
+        volatile.remove_directory(self._state_dir)
         self._reporter.stop(restarting=self._restarting)
         self._output.finish()  # blocking on the log's reader is harmless from here on
 

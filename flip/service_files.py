@@ -55,6 +55,19 @@ def make_directory(path: AnyPath, mode: int = DIRECTORY_MODE) -> None:
         _hand_over(path, lambda status: stat.S_ISDIR(status.st_mode))
 
 
+def make_directory_like(path: AnyPath, model: AnyPath) -> None:
+    """Create a private directory, which belongs to the service if the directory `model` does.
+
+    :raises OSError: it exists, or cannot be created.
+    """
+    os.mkdir(path, DIRECTORY_MODE)
+    with _service_directory_of(os.path.join(model, os.curdir)) as directory:
+        if directory is not None:
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+            _copy_owner(directory, descriptor)
+            os.close(descriptor)
+
+
 def hand_over_socket(path: AnyPath) -> None:
     """Let the service replace a socket that has just been bound, in case this process is killed."""
     _hand_over(path, lambda status: stat.S_ISSOCK(status.st_mode) and status.st_nlink == 1)

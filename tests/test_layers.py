@@ -43,6 +43,7 @@ BASE = {
     "flip.unexpected",
     "flip.unit_names",
     "flip.version",
+    "flip.volatile",
 }
 CLUSTER = {"flip.config", "flip.wire", "flip.allocation", "flip.membership"}
 HOST = {"flip.kernel", "flip.process", "flip.programs", "flip.journal", "flip.units"}
@@ -69,6 +70,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.unexpected": set(),
     "flip.unit_names": set(),
     "flip.version": set(),
+    "flip.volatile": set(),
     "flip.config": set(),
     "flip.wire": {"flip.config"},
     "flip.allocation": {"flip.config"},

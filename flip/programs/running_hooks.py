@@ -1,4 +1,4 @@
-"""An on-disk record of running hooks, so that a restarted daemon can kill leftover ones.
+"""A record of running hooks, so that a restarted daemon can kill leftover ones.
 
 Otherwise a `down` from the previous run could finish after this run's `alive`, and remove a
 resource that the node believes it holds.
@@ -10,11 +10,13 @@ import errno
 import os
 import signal
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from flip.log import Logger
 from flip.service_files import open_file
+from flip.volatile import VolatileFile
 
 PROC = Path("/proc")
 BOOT_ID = "sys/kernel/random/boot_id"
@@ -68,14 +70,14 @@ class RunningHooks:
     A write error is logged once and never blocks a hook. Without /proc (the BSDs, macOS), nothing
     is recorded or killed.
 
-    :param path: the file; its directory must be created elsewhere.
+    :param path: names the `VolatileFile`; its directory must be created elsewhere.
     :param kill: sends a signal to a process group.
     """
 
     def __init__(
         self, path: Path, *, proc: Path = PROC, kill: Callable[[int, int], None] = os.killpg
     ) -> None:
-        self._path = path
+        self._file = VolatileFile(path)
         self._proc = proc
         self._kill = kill
         self._running: dict[int, Entry] = {}
@@ -107,17 +109,19 @@ class RunningHooks:
 
         Call this with the state directory locked, before the first hook runs.
         """
+        entries: list[Entry] = []
         try:
-            entries = parse(self._path.read_text(errors="replace"))
-        except FileNotFoundError:
-            return
+            for path in self._file.for_reading():
+                with suppress(FileNotFoundError):
+                    entries += parse(Path(path).read_text(errors="replace"))
+            self._file.supersede()
         except OSError as error:
             self._report(error)
-            return
         for entry in entries:
             if self._entry(entry.pid) == entry:
                 self._end(entry)
-        self._rewrite()
+        if entries:
+            self._rewrite()
 
     def _end(self, entry: Entry) -> None:
         try:
@@ -156,7 +160,7 @@ class RunningHooks:
         text = "".join(f"{entry}\n" for entry in entries).encode()
         self._complete = False
         try:
-            fd = open_file(self._path, os.O_WRONLY | mode)
+            fd = open_file(self._file.for_writing(), os.O_WRONLY | mode)
             try:
                 if text and os.write(fd, text) < len(text):
                     raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -175,6 +179,6 @@ class RunningHooks:
             _log.error(
                 "cannot use {path}: {error}; if flip is killed, its next run will not be able"
                 " to kill leftover hooks",
-                path=self._path,
+                path=error.filename or self._file.for_reading()[0],
                 error=error.strerror,
             )

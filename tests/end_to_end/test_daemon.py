@@ -25,6 +25,7 @@ from hamcrest import (
 
 from flip.demo.cluster import environment
 from flip.demo.scenario import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
+from flip.volatile import VolatileFile
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import BIN, FOREGROUND, node_command, tie_to_parent
@@ -123,7 +124,7 @@ class FailoverTests(DaemonTestCase):
         cluster.nodes["flip1"].send(signal.SIGTERM)
         cluster.wait(started.exists, 5, "the down hook runs")
         self.addCleanup(_kill_each, started)
-        recorded = cluster.root / "flip1" / "state" / "hooks"
+        recorded = Path(VolatileFile(cluster.root / "flip1" / "state" / "hooks").for_writing())
         cluster.wait(
             lambda: started.read_text().strip() in recorded.read_text(), 5, "it is recorded"
         )

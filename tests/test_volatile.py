@@ -1,0 +1,101 @@
+"""Tests for `flip.volatile`, and for the records that use it."""
+
+import os
+import shutil
+import signal
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from hamcrest import assert_that, empty, equal_to, has_length
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip import volatile
+from flip.programs.running_hooks import RunningHooks
+from flip.volatile import VolatileFile, create_directory, remove_directory
+
+
+class VolatileTestCase(SynchronousTestCase):
+    """A state directory, and a parent for its directory in memory."""
+
+    skip = None if os.access("/dev/shm", os.W_OK) else "needs /dev/shm"
+
+    def setUp(self):
+        self.state = Path(self.mktemp()).absolute()
+        self.state.mkdir()
+        memory = TemporaryDirectory(dir="/dev/shm")
+        self.addCleanup(memory.cleanup)
+        self.memory = Path(memory.name)
+        self.patch(volatile, "PARENTS", (str(self.memory / "missing"), memory.name))
+
+
+class DirectoryTests(VolatileTestCase):
+    """The location of a record."""
+
+    def path(self):
+        return Path(VolatileFile(self.state / "record").for_writing())
+
+    def test_record_is_on_the_disk_until_a_daemon_creates_the_directory(self):
+        assert_that(self.path().parent, equal_to(self.state))
+        create_directory(self.state)
+        assert_that(self.path().parent.parent, equal_to(self.memory))
+
+    def test_each_state_directory_has_one_directory(self):
+        (self.state / "other").mkdir()
+        (self.state / "alias").symlink_to(self.state)
+        for name in (".", "alias", "other"):
+            create_directory(self.state / name)
+        assert_that(os.listdir(self.memory), has_length(2))
+
+    def test_parent_must_be_a_tmpfs(self):
+        self.patch(volatile, "MOUNTS", os.devnull)
+        self.assertRaises(OSError, create_directory, self.state)
+
+    def test_directory_that_others_can_write_is_not_used(self):
+        create_directory(self.state)
+        self.path().parent.chmod(0o777)
+        self.assertRaises(FileExistsError, create_directory, self.state)
+        assert_that(self.path().parent, equal_to(self.state))
+
+    def test_directory_of_a_different_user_is_not_used(self):
+        if os.geteuid():
+            self.skipTest("needs root")
+        create_directory(self.state)
+        os.chown(self.path().parent, 12345, -1)
+        assert_that(self.path().parent, equal_to(self.state))
+
+    def test_deleted_directory_is_created_again(self):
+        create_directory(self.state)
+        file = VolatileFile(self.state / "record")
+        path = file.for_writing()
+        shutil.rmtree(os.path.dirname(path))
+        assert_that(file.for_writing(), equal_to(path))
+
+    def test_directory_is_removed_only_without_records(self):
+        create_directory(self.state)
+        self.path().write_text("running")
+        remove_directory(self.state)
+        assert_that(self.path().read_text(), equal_to("running"))
+        self.path().write_text("")
+        remove_directory(self.state)
+        assert_that(os.listdir(self.memory), empty())
+
+
+class RunningHooksTests(VolatileTestCase):
+    """The daemon's list of hooks, in which this process stands for a hook."""
+
+    def killed_by_next_run(self):
+        killed = []
+        RunningHooks(self.state / "hooks", kill=lambda *call: killed.append(call)).end_former()
+        return killed
+
+    def test_hook_is_recorded_without_the_disk(self):
+        create_directory(self.state)
+        RunningHooks(self.state / "hooks").add(os.getpid())
+        assert_that(self.killed_by_next_run(), equal_to([(os.getpid(), signal.SIGKILL)]))
+        assert_that(os.listdir(self.state), empty())
+
+    def test_hook_of_an_earlier_version_is_killed_once(self):
+        RunningHooks(self.state / "hooks").add(os.getpid())
+        create_directory(self.state)
+        assert_that(self.killed_by_next_run(), has_length(1))
+        assert_that(self.killed_by_next_run(), empty())
