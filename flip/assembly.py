@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -51,6 +51,7 @@ class NodeEnvironment:
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
     :ivar switching: surrounds each change of configuration. An error on entry prevents the change.
+    :ivar before_switch: waits until `switching` would not block.
     """
 
     reactor: Any
@@ -71,6 +72,7 @@ class NodeEnvironment:
     left_armed: Callable[[Config], bool] = lambda config: False
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
     crash_source: CrashSourceFactory | None = None
+    before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
 
 
 class ReconfigurableNode(Node):
@@ -163,6 +165,8 @@ class ReconfigurableNode(Node):
         """Switch to a different configuration, completely or not at all."""
         if self._undone is not None and self._undone[0] == loaded.config:
             self._undone[1].raiseException()  # retries would keep switching back and forth
+        if self._env.before_switch is not None:
+            await self._env.before_switch(loaded)
         self._try_parts(loaded)
         before, membership = self._reload.loaded, self.parts.membership
         with self._env.switching(loaded):

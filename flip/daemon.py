@@ -46,6 +46,7 @@ from flip.process import realtime, reexec
 from flip.process.heap import release_free_memory, size_collector
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.output import Output
+from flip.process.preflight import wait_until_thawed
 from flip.process.reaper import start_reaping
 from flip.process.signals import Signals
 from flip.process.systemd import SystemdLink
@@ -57,7 +58,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy
 from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
-from flip.service_files import make_directory
+from flip.service_files import make_directory, open_file
 from flip.units.findings import CrashObserver, CrashSource
 from flip.web.service import WebService
 from flip.wire.seal import stretch
@@ -68,6 +69,7 @@ if TYPE_CHECKING:
 # Seconds for `notify` programs after the node has left. They only report, and no peer waits for
 # them, so a hung mail server must not hold up a reboot.
 NOTIFY_LIMIT = 12.0
+GUARD_LOCK = "guard"  # in the state directory
 
 _log = log.Logger()
 
@@ -139,6 +141,7 @@ class Daemon(MultiService):
             failed=self._fail,
             history=history,
             switching=self._switching,
+            before_switch=self._before_switch,
             crash_source=partial(_crash_source, reactor),
         )
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
@@ -214,6 +217,7 @@ class Daemon(MultiService):
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
         self._started()
+        sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
         # allocations would trigger that scan in the middle of a failover.
         gc.collect()
@@ -229,6 +233,8 @@ class Daemon(MultiService):
             make_directory(self._state_dir)
         except OSError:
             return  # the node reports an unusable state directory
+        with suppress(OSError):  # the lease watchdog reports that
+            os.close(open_file(self._state_dir / GUARD_LOCK, os.O_RDWR))
         try:
             volatile.create_directory(self._state_dir)
         except OSError as error:
@@ -259,6 +265,11 @@ class Daemon(MultiService):
         self.node.file_watch.reload().addErrback(refused).addErrback(
             lambda failure: _log.failure("unexpected error while reloading", failure)
         )
+
+    async def _before_switch(self, loaded: ActiveConfig) -> None:
+        """Wait for the disks to which `_switching` writes in the event loop."""
+        for directory in self.control.written_by_moving(loaded.config.control):
+            await self._in_thread(wait_until_thawed, directory)
 
     @contextmanager
     def _switching(self, loaded: ActiveConfig) -> Iterator[None]:
@@ -352,13 +363,15 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
     from flip.guard.link import ProcessLink
     from flip.guard.lock import GuardLock
 
-    lock = str(config.state_dir / "guard")
+    lock = str(config.state_dir / GUARD_LOCK)
     words = [config.id, lock]
     if config.realtime:
         words.append(str(config.realtime))
     return RemoteGuard(
         reactor,
-        lambda received, lost: ProcessLink(reactor, words, os.environ, received, lost),
+        lambda received, lost: ProcessLink(
+            reactor, words, os.environ, received, lost, writes_bytecode=not reactor.running
+        ),
         runner,
         GuardLock(lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None),
         longest,
@@ -369,7 +382,8 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
 
 
 def _left_armed(config: Config) -> bool:
-    if not (config.state_dir / RECORD).exists():
+    paths = volatile.VolatileFile(config.state_dir / RECORD).for_reading()
+    if not any(map(os.path.exists, paths)):
         return False
     from flip.guard.device import LinuxWatchdog
 

@@ -10,8 +10,14 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip import volatile
+from flip.guard.device import LinuxWatchdog
+from flip.guard.fence import Arming
+from flip.guard.lock import GuardLock
 from flip.programs.running_hooks import RunningHooks
 from flip.volatile import VolatileFile, create_directory, remove_directory
+
+POINT = ("db", "a")
+ARMING = Arming("/nonexistent/watchdog", frozenset({POINT}))
 
 
 class VolatileTestCase(SynchronousTestCase):
@@ -99,3 +105,62 @@ class RunningHooksTests(VolatileTestCase):
         create_directory(self.state)
         assert_that(self.killed_by_next_run(), has_length(1))
         assert_that(self.killed_by_next_run(), empty())
+
+
+class GuardLockTests(VolatileTestCase):
+    """The guards' lock on the disk, with its record in memory."""
+
+    def lock(self):
+        lock = GuardLock(str(self.state / "guard"), self.fail, os.getppid())
+        self.addCleanup(lock.give_up)
+        return lock
+
+    def evicted(self):
+        killed = []
+        self.patch(os, "kill", lambda pid, number: killed.append(pid))
+        self.lock().evict()
+        return killed
+
+    def test_holder_and_hooks_are_recorded_without_writing_to_the_disk(self):
+        create_directory(self.state)
+        path = self.state / "guard"
+        path.touch()
+        os.utime(path, (0, 0))
+        holder = self.lock()
+        holder.take()
+        holder.extend(POINT, 5.0, 77)
+        assert_that(self.evicted(), equal_to([os.getpid()]))
+        holder.give_up()
+        assert_that(self.lock().take(), equal_to({POINT: (5.0, 77)}))
+        assert_that(path.stat().st_mtime, equal_to(0))
+
+    def test_guard_of_an_earlier_version_is_awaited_evicted_and_succeeded(self):
+        earlier = self.lock()
+        earlier.take()
+        earlier.extend(POINT, 5.0, 77)
+        create_directory(self.state)
+        successor = self.lock()
+        self.assertIsNone(successor.take())
+        assert_that(self.evicted(), equal_to([os.getpid()]))
+        earlier.give_up()
+        assert_that(successor.take(), equal_to({POINT: (5.0, 77)}))
+        successor.give_up()
+        assert_that(successor.take(), equal_to({}))
+
+
+class ArmingTests(VolatileTestCase):
+    """The record that the watchdog device is armed."""
+
+    def test_arming_is_recorded_without_the_disk(self):
+        create_directory(self.state)
+        LinuxWatchdog(str(self.state)).record(ARMING)
+        assert_that(LinuxWatchdog(str(self.state)).recorded(), equal_to(ARMING))
+        assert_that(os.listdir(self.state), empty())
+
+    def test_arming_of_an_earlier_version_counts_until_it_is_erased(self):
+        LinuxWatchdog(str(self.state)).record(ARMING)
+        create_directory(self.state)
+        device = LinuxWatchdog(str(self.state))
+        assert_that(device.recorded(), equal_to(ARMING))
+        device.record(None)
+        self.assertIsNone(device.recorded())

@@ -197,6 +197,12 @@ class ControlService(Service):
         hand_over_socket(path)
         return port
 
+    def written_by_moving(self, path: Path) -> list[Path]:
+        """Return the directories that `moving` to a path would change."""
+        if path == self._path:
+            return []
+        return list(filter(None, (self._path.parent, path.parent, self._directory)))
+
     @contextmanager
     def moving(self, path: Path) -> Iterator[None]:
         """Listen on both paths in the block, then only on the new one; connections stay open.

@@ -39,8 +39,6 @@ def main() -> None:
     with suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
         name.write("flip-guard")
     missing = realtime.enter(int(priority[0])) if priority else None
-    if missing is not None:
-        _log_line(node, f"the lease watchdog runs without real-time priority: {missing}")
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(OSError, ValueError):
         # All data points may be released at once, and each hook needs three descriptors.
@@ -61,6 +59,9 @@ def main() -> None:
     )
     with open(os.devnull, "rb") as devnull:
         os.dup2(devnull.fileno(), 0)
+    if missing is not None:
+        loop.note(f"runs without real-time priority: {missing}")
+    sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
     loop.run()
     if _errors.cache_info().currsize:
         _errors().finish(FLUSH_TIMEOUT)
@@ -94,7 +95,8 @@ def _log_line(node: str, text: str) -> None:
 
 @cache
 def _errors() -> Spool[str]:
-    # Created lazily: the guard logs through the daemon for as long as the daemon runs.
+    # Created lazily: the guard logs through the daemon for as long as the daemon runs. A thread
+    # that hangs on a disk would keep a killed guard's lock from its replacement.
     from threading import Event
 
     from flip.plurals import quantity

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 
 from flip.guard.fence import IN_USE, RECORD, Arming, Inspection, UnusableDevice, evident_problems
 from flip.service_files import open_file
+from flip.volatile import VolatileFile
 
 DEFAULT = "/dev/watchdog"
 VARIABLE = "FLIP_WATCHDOG_DEVICE"
@@ -88,7 +89,7 @@ class LinuxWatchdog:
     """
 
     def __init__(self, directory: str) -> None:
-        self._file = os.path.join(directory, RECORD)
+        self._file = VolatileFile(os.path.join(directory, RECORD))
         self._path = ""
         self._fd = -1
 
@@ -142,10 +143,9 @@ class LinuxWatchdog:
 
     def recorded(self) -> Arming | None:
         """Return the record, unless it is from before the host started."""
-        with suppress(OSError, ValueError, TypeError), open(self._file, "rb") as file:
-            boot, path, points = json.load(file)
-            if boot == _boot():
-                return Arming(path, frozenset((system, datum) for system, datum in points))
+        for path in self._file.for_reading():
+            if (arming := _read_record(path)) is not None:
+                return arming
         return None
 
     def has_armed(self, path: str) -> bool:
@@ -154,18 +154,29 @@ class LinuxWatchdog:
 
     def record(self, arming: Arming | None) -> None:
         """Replace the record atomically. It need not survive a power loss, so it is not synced."""
+        path = self._file.for_writing()
+        obsolete = self._file.for_reading()
         try:
-            if arming is None:
-                os.unlink(self._file)
-                return
-            with open(f"{self._file}.new", "w", encoding="ascii", opener=open_file) as file:
-                json.dump([_boot(), arming.path, sorted(arming.points)], file)
-            os.replace(file.name, self._file)
+            if arming is not None:
+                with open(f"{path}.new", "w", encoding="ascii", opener=open_file) as file:
+                    json.dump([_boot(), arming.path, sorted(arming.points)], file)
+                os.replace(file.name, path)
+                obsolete = [other for other in obsolete if other != path]
+            for other in filter(_read_record, obsolete):  # unlink blocks even for a missing file
+                os.unlink(other)
         except OSError as error:
-            raise UnusableDevice(f"{self._file} cannot be written: {error.strerror}") from None
+            raise UnusableDevice(f"{path} cannot be written: {error.strerror}") from None
 
     def _ask(self, request: int, value: int = 0) -> int:
         return int(NUMBER.unpack(fcntl.ioctl(self._fd, request, NUMBER.pack(value)))[0])
+
+
+def _read_record(path: str) -> Arming | None:
+    with suppress(OSError, ValueError, TypeError), open(path, "rb") as file:
+        boot, device, points = json.load(file)
+        if boot == _boot():
+            return Arming(device, frozenset((system, datum) for system, datum in points))
+    return None
 
 
 def _boot() -> str:

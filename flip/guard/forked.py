@@ -30,6 +30,12 @@ Ended = Callable[[int, str | None, str], None]
 _prctl = ctypes.CDLL(None).prctl if sys.platform == "linux" else None
 
 
+def signal_at_parent_death(number: signal.Signals) -> None:
+    """Ask Linux for a signal when the thread that has started this process exits."""
+    if _prctl is not None:
+        _prctl(PR_SET_PDEATHSIG, number)
+
+
 class ForkedHooks:
     """Runs hooks as forked processes; see `flip.guard.running.HookStarter`.
 
@@ -95,7 +101,7 @@ class ForkedHooks:
         try:
             os.setsid()
             if call.event == "alive" and _prctl is not None:
-                _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+                signal_at_parent_death(signal.SIGKILL)
                 # If the guard died before the prctl call, the signal would never be sent.
                 if os.getppid() != self._me:
                     os._exit(CANNOT_EXEC)

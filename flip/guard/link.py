@@ -31,6 +31,7 @@ class ProcessLink(LineOnlyReceiver):
 
     :param reactor: provides IReactorSocket and IReactorTime.
     :param words: the guard's arguments: node ID, lock path and, optionally, real-time priority.
+    :param writes_bytecode: speeds up later guards, but this one would hang on a frozen disk.
     :raises OSError: the process cannot be started.
     """
 
@@ -44,6 +45,8 @@ class ProcessLink(LineOnlyReceiver):
         environ: Mapping[str, str],
         received: Callable[[Report], None],
         lost: Callable[[], None],
+        *,
+        writes_bytecode: bool = False,
     ) -> None:
         self._reactor = reactor
         self._received = received
@@ -53,7 +56,7 @@ class ProcessLink(LineOnlyReceiver):
         ours, theirs = socket.socketpair()
         with ours:
             try:
-                self.pid = _start(words, environ, theirs)
+                self.pid = _start("-IS" if writes_bytecode else "-ISB", words, environ, theirs)
             finally:
                 theirs.close()
             ours.setblocking(False)
@@ -126,9 +129,9 @@ class _Factory(Factory):
         return self._link
 
 
-def _start(words: Sequence[str], environ: Mapping[str, str], end: socket.socket) -> int:
+def _start(flags: str, words: Sequence[str], environ: Mapping[str, str], end: socket.socket) -> int:
     # `ps` shows this command line. Where supported, the guard renames itself to flip-guard.
-    argv = [os.fsencode(word) for word in (sys.executable, "-IS", str(PROGRAM), *words)]
+    argv = [os.fsencode(word) for word in (sys.executable, flags, str(PROGRAM), *words)]
     variables = {os.fsencode(name): os.fsencode(value) for name, value in environ.items()}
     fd = above_standard_streams(os.dup(end.fileno()))
     try:

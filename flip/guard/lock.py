@@ -12,6 +12,7 @@ from contextlib import suppress
 from flip.guard.interface import Point
 from flip.guard.takeover import OrphanedHook
 from flip.service_files import open_file
+from flip.volatile import VolatileFile
 
 LARGEST = 1 << 24  # the most bytes read from the file
 MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
@@ -20,9 +21,9 @@ MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
 class GuardLock:
     """A flock-based `flip.guard.takeover.TakeoverLock`, released when its holder dies.
 
-    The file contains the holder's PID, followed by one line per hook that may outlive the holder.
-    If the file cannot be written (for example, on a full disk), the guard continues without it,
-    because releasing resources takes priority.
+    Every version locks the file in the state directory. The `VolatileFile` of that name contains
+    the holder's PID, followed by one line per hook that may outlive the holder. If either cannot
+    be used, the guard continues without it, because releasing resources takes priority.
 
     :param note: called with a warning if the file cannot be used.
     :param daemon: the PID of the guard's daemon, which the guard may outlive. None if the caller is
@@ -35,6 +36,8 @@ class GuardLock:
         self._daemon_lock = os.path.join(os.path.dirname(path), "lock")  # see flip.journal.disk
         self._note = note
         self._fd = -1
+        self._record = VolatileFile(path)
+        self._record_fd = -1  # equal to `_fd` if the record is on the disk
         self._lines = 0
         self._running: dict[Point, OrphanedHook] = {}
         self._warned = False
@@ -44,7 +47,7 @@ class GuardLock:
         if self._is_superseded():
             return None
         try:
-            fd = open_file(self._path, os.O_RDWR)
+            fd = _open_lock(self._path)
         except OSError as error:
             self._warn_once(error)
             return {}
@@ -59,9 +62,19 @@ class GuardLock:
             return {}
         self._fd = fd
         left = _read(os.pread(fd, LARGEST, 0))
+        try:
+            self._open_record()
+            left |= _read(os.pread(self._record_fd, LARGEST, 0))
+            self._record.supersede()
+        except OSError as error:
+            self._warn_once(error)
         self._running.clear()
         self._rewrite()
         return left
+
+    def _open_record(self) -> None:
+        path = self._record.for_writing()
+        self._record_fd = self._fd if path == self._path else open_file(path, os.O_RDWR)
 
     def _is_superseded(self) -> bool:
         """Return whether this guard's daemon has died and a new daemon is running.
@@ -84,8 +97,11 @@ class GuardLock:
         if self._fd >= 0:
             lines = [_line(point, left) for point, left in self._running.items()]
             self._clear("".join(("0\n", *lines)) if lines else "")
+            if self._record_fd not in (-1, self._fd):
+                os.close(self._record_fd)
             os.close(self._fd)
             self._fd = -1
+            self._record_fd = -1
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
         """Record a running hook; see `TakeoverLock.extend`."""
@@ -114,9 +130,11 @@ class GuardLock:
         """Kill the lock's holder; see `TakeoverLock.evict`.
 
         The PID in the file is current, because the lock is held only while its holder is alive.
+        Only a holder that keeps its record on the disk leaves anything there.
         """
         with suppress(OSError):
-            with open(self._path, encoding="ascii", errors="replace") as file:
+            path = self._path if os.path.getsize(self._path) else self._record.for_reading()[0]
+            with open(path, encoding="ascii", errors="replace") as file:
                 first = file.readline()
             if first.strip().isdecimal() and int(first) > 1:
                 os.kill(int(first), signal.SIGKILL)
@@ -129,24 +147,32 @@ class GuardLock:
 
     def _clear(self, text: str) -> None:
         try:
-            os.ftruncate(self._fd, 0)
+            os.lseek(self._record_fd, 0, os.SEEK_SET)
+            os.ftruncate(self._record_fd, 0)
         except OSError as error:
             self._warn_once(error)
-        os.lseek(self._fd, 0, os.SEEK_SET)
         self._lines = 0
         self._append(text)
 
     def _append(self, text: str) -> None:
         self._lines += text.count("\n")
         try:
-            os.write(self._fd, text.encode())
+            os.write(self._record_fd, text.encode())
         except OSError as error:
             self._warn_once(error)
 
     def _warn_once(self, error: OSError) -> None:
         if not self._warned:
             self._warned = True
-            self._note(f"cannot use {self._path} ({error.strerror}); continuing without it")
+            path = self._path if self._fd < 0 else self._record.for_reading()[0]
+            self._note(f"cannot use {path} ({error.strerror}); continuing without it")
+
+
+def _open_lock(path: str) -> int:
+    try:  # O_CREAT may wait for a frozen file system even if the file exists
+        return os.open(path, os.O_RDWR | os.O_NOFOLLOW)
+    except OSError:
+        return open_file(path, os.O_RDWR)
 
 
 def _line(point: Point, left: OrphanedHook) -> str:

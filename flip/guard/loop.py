@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from flip.guard.core import GuardCore
 from flip.guard.device import LinuxWatchdog
 from flip.guard.fence import DeviceState
-from flip.guard.forked import ForkedHooks
+from flip.guard.forked import ForkedHooks, signal_at_parent_death
 from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.lock import GuardLock
 from flip.guard.messages import (
@@ -31,6 +31,8 @@ LONGEST_SLEEP = 0.25  # seconds
 ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 MEANT_FOR_THE_DAEMON = (signal.SIGUSR1, signal.SIGUSR2)  # from `systemctl kill` or a broad pkill
+# A killed daemon's connection stays open for as long as one of its threads hangs on a disk.
+DAEMON_DIED = signal.SIGVTALRM  # has no other use
 CHUNK = 1 << 18  # bytes per read
 KEPT = 1 << 20  # bytes buffered for a stalled daemon before hook output is dropped
 
@@ -72,9 +74,15 @@ class Channel:
         """Close the connection and call `lost`, unless it is already closed."""
         if self.open:
             self.open = False
+            self._unsent.clear()  # an event for the connection may still be dispatched
             self._selector.unregister(self._connection)
             self._connection.close()
             self._lost()
+
+    def finish(self) -> None:
+        """Read the orders that have arrived, and then close the connection."""
+        self._read()
+        self.close()
 
     def _ready(self) -> None:
         self._write()
@@ -144,7 +152,7 @@ class Loop:
         self._log_line = log_line
         self._selector = selectors.DefaultSelector()
         self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
-        guard_lock = GuardLock(lock, lambda text: self._report(Note(text)), os.getppid())
+        guard_lock = GuardLock(lock, self.note, os.getppid())
         device = LinuxWatchdog(os.path.dirname(lock))
         self._core = GuardCore(clock, self._hooks, LockWaiter(guard_lock), self._report, device)
         self._channel = Channel(connection, self._selector, self._received, self._core.lost)
@@ -163,6 +171,10 @@ class Loop:
                 key.data()
             self._hooks.reap(self._core.ended)
             self._core.act(now)
+
+    def note(self, text: str) -> None:
+        """Log a warning, through the daemon if that is running."""
+        self._report(Note(text))
 
     def _sleep(self) -> float | None:
         times = [at for at in (self._core.due(), self._hooks.read_throttled()) if at is not None]
@@ -194,16 +206,19 @@ class Loop:
             end.setblocking(False)
         self._wakeup_reader, self._wakeup_writer = reader, writer
         signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
-        for number in (signal.SIGCHLD, *ENDING):
+        for number in (signal.SIGCHLD, DAEMON_DIED, *ENDING):
             signal.signal(number, lambda *_: None)
         for number in (*STOPPING, *MEANT_FOR_THE_DAEMON):
             signal.signal(number, signal.SIG_IGN)
         self._selector.register(reader, selectors.EVENT_READ, self._on_signal)
+        signal_at_parent_death(DAEMON_DIED)
 
     def _on_signal(self) -> None:
         for number in self._wakeup_reader.recv(4096):
             if number in ENDING:
                 self._stop_requested = True  # takes effect once the guard is dispensable
+            elif number == DAEMON_DIED:
+                self._channel.finish()
 
 
 def _text(report: Report) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import stat
 import struct
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -51,6 +52,15 @@ class Predecessor(msgspec.Struct, frozen=True):
         parser.add_argument(*names, dest="value", nargs="?")
         value: str | None = parser.parse_known_args(self.argv)[0].value
         return value
+
+    def written_files(self) -> list[Path]:
+        """Return links to the regular files that it is known to have open for writing."""
+        found = []
+        for link in Path(f"/proc/{self.pid}/fd").glob("*"):
+            with suppress(OSError):  # closed meanwhile
+                if link.lstat().st_mode & stat.S_IWUSR and link.is_file():
+                    found.append(link)
+        return found
 
     def listens_on(self, address: str, port: int) -> bool:
         """Return whether it is known to have a socket on exactly this address and port."""

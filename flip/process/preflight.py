@@ -131,6 +131,14 @@ def listener(path: Path) -> int | None:
         return int(struct.unpack("3i", credentials)[0])
 
 
+def wait_until_thawed(path: Path) -> None:
+    """Block for as long as the file system of a path, which need not exist yet, is frozen."""
+    path = path.absolute()
+    existing = next(filter(os.path.exists, (path, *path.parents)))
+    with suppress(OSError):  # Linux waits before it checks the permission
+        os.chown(existing, -1, -1)  # counts as a write, but leaves the owner as it is
+
+
 def _no_socket(control: Path) -> str | None:
     """Bind a test socket, because some file systems do not support them; return any error."""
     if not control.parent.exists():

@@ -10,6 +10,7 @@ import os
 import re
 import select
 import stat
+import sys
 import threading
 from pathlib import Path
 
@@ -44,7 +45,7 @@ class SharedStream:
                 self._renewed = False
                 self._renew()
             try:
-                rest = rest[os.write(self._fd, rest) :]
+                rest = rest[self._write_some(rest) :]
             except BlockingIOError:  # another process has made the open file non-blocking
                 self._wait_for_room()
             except OSError:
@@ -54,6 +55,15 @@ class SharedStream:
     def renew(self) -> None:
         """Reopen the file on the next write if it was renamed; safe in a signal handler."""
         self._renewed = True
+
+    def _write_some(self, data: bytes | memoryview) -> int:
+        status = os.fstat(self._fd)
+        appends = fcntl.fcntl(self._fd, fcntl.F_GETFL) & os.O_APPEND
+        if sys.platform == "linux" and stat.S_ISREG(status.st_mode) and appends:
+            # A `write` that hangs keeps the shared file offset locked. A new lease watchdog could
+            # then not start, because Python asks for the offsets of its standard streams.
+            return os.pwrite(self._fd, data, status.st_size)  # Linux appends atomically
+        return os.write(self._fd, data)
 
     def _wait_for_room(self) -> None:
         poll = select.poll()
@@ -71,7 +81,7 @@ class SharedStream:
         except OSError as error:
             why = f"cannot reopen {self._path} ({error.strerror}); still logging to this file\n"
             # the old file is the only place left to report this
-            os.write(self._fd, os.fsencode(why))
+            self._write_some(os.fsencode(why))
             return
         streams = {self._fd}
         if _same(self._fd, STANDARD_ERROR):

@@ -20,13 +20,14 @@ from flip.addresses.on_demand import import_provider
 from flip.config import Config
 from flip.config.identity import is_local
 from flip.control.server import ControlService
+from flip.control.socket_discovery import directories
 from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.relocation import is_same, must_move, occupants
 from flip.log import few
 from flip.membership.port import NodeSockets
 from flip.process.predecessor import Predecessor
-from flip.process.preflight import listener
+from flip.process.preflight import listener, wait_until_thawed
 from flip.programs.hooks import search_hooks
 from flip.reconfiguration.inspection import unreachable_bind
 
@@ -50,6 +51,7 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
     control.unlink()
     if running is not None:
         _open_twistd_files(running)
+        _wait_for_disks(running)
 
 
 def _import_modules(config: Config) -> None:
@@ -116,9 +118,22 @@ def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
         raise CannotRestart(f"bind: {reason}.")
 
 
+def _twistd_files(running: Predecessor) -> list[Path]:
+    names = running.option("-l", "--logfile", "--log-file"), running.option("--pidfile")
+    return [Path(name) for name in names if name and name not in ("-", "+")]
+
+
 def _open_twistd_files(running: Predecessor) -> None:
-    for name in (running.option("-l", "--logfile", "--log-file"), running.option("--pidfile")):
-        if name and name not in ("-", "+"):
-            path = Path(name)
-            if not os.access(path if path.exists() else path.parent, os.W_OK):
-                raise CannotRestart(f"twistd could not write to {path}.")
+    for path in _twistd_files(running):
+        if not os.access(path if path.exists() else path.parent, os.W_OK):
+            raise CannotRestart(f"twistd could not write to {path}.")
+
+
+def _wait_for_disks(running: Predecessor) -> None:
+    """Hang here, and not between the two runs, while a disk that they write to is frozen.
+
+    That includes the log, because `exec` waits for a thread that is stuck in a write.
+    """
+    runtime = directories(os.environ, os.geteuid())[:1]
+    for path in (*running.written_files(), *_twistd_files(running), *runtime):
+        wait_until_thawed(path)

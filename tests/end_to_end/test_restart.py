@@ -126,7 +126,7 @@ class RestartTests(DaemonTestCase):
         assert_that((ended.returncode, ended.stderr), equal_to((0, "")), nodes.logged("flip1"))
         status = request(after / "control", "status")
         assert_that(status["systems"]["ip"], has_entries(standing="drained"))
-        assert_that({one.name for one in before.iterdir()}, equal_to({"lock"}))
+        assert_that({one.name for one in before.iterdir()}, equal_to({"lock", "guard"}))
 
     def check_failed_start(self, action, status):
         nodes = self.begin("'FLIP_RESTART' in os.environ", action)

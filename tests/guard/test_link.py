@@ -93,6 +93,11 @@ class ProcessLinkTests(SynchronousTestCase):
             self.link.dataReceived(data[n : n + 1])
         assert_that(self.reports, equal_to([GuardPong(7)]))
 
+    def test_guard_writes_no_bytecode(self) -> None:
+        """It must also start while the disk is frozen."""
+        arguments = Path(f"/proc/{self.link.pid}/cmdline")
+        wait_until(lambda: b"\0-ISB\0" in arguments.read_bytes(), "Python runs with -B")
+
     def test_guard_leads_its_own_session(self) -> None:
         """Ctrl-C at the daemon's terminal must not reach it."""
         assert_that(os.getpgid(self.link.pid), equal_to(self.link.pid))

@@ -61,14 +61,18 @@ class GuardTestCase(SynchronousTestCase):
         self.addCleanup(lambda: self.lines.close())
         self.send(Begin(LIMIT))
 
-    def spawn(self) -> tuple[subprocess.Popen[bytes], socket.socket]:
+    def spawn(self, *parent: str) -> tuple[subprocess.Popen[bytes], socket.socket]:
         ours, theirs = socket.socketpair()
         ours.settimeout(LIMIT)
         with theirs, self.errors.open("ab") as errors:
             command = [sys.executable, "-IS", PROGRAM, "me", str(self.directory / "guard")]
             environ = os.environ | {"NOTIFY_SOCKET": "/x", "KEPT": "yes"}
             process = subprocess.Popen(
-                command, stdin=theirs.fileno(), stderr=errors, start_new_session=True, env=environ
+                [*parent, *command],
+                stdin=theirs.fileno(),
+                stderr=errors,
+                start_new_session=True,
+                env=environ,
             )
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
@@ -269,6 +273,19 @@ class ReleaseTests(GuardTestCase):
         self.assertIn(f"[flip-guard me] ip: releasing a b because {LOST}", output)
         self.assertIn("ip: down a b output: bye", output)
         self.assertIn("ip: down a b done in", output)
+
+    def test_death_of_the_daemon_counts_although_its_connection_stays_open(self) -> None:
+        """A thread that hangs on a disk keeps the descriptors of a killed process open."""
+        if sys.platform != "linux":
+            self.skipTest("needs PR_SET_PDEATHSIG")
+        self.lose()
+        daemon, self.connection = self.spawn("sh", "-c", '"$@"; exit', "sh")
+        self.lines = self.connection.makefile("rb")
+        self.send(Begin(LIMIT))
+        self.hold(DONE, DONE, after=10 * LIMIT)
+        self.until(Ended)
+        daemon.kill()
+        self.await_line("down")
 
     def test_log_escapes_control_characters(self) -> None:
         point = ("ip", "a\x1b[2J")

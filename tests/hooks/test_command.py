@@ -168,6 +168,18 @@ class ScriptTests(SynchronousTestCase):
             assert_that(done.returncode, equal_to(status))
             assert_that(done.stderr, starts_with(f"{name}: data point 'x' is not an address"))
 
+    def test_scripts_write_no_bytecode(self) -> None:
+        """The installation may be on a frozen disk."""
+        for name in ("ip_up", "ip_down", "_units"):
+            program = (
+                "import atexit, runpy, sys;"
+                "atexit.register(lambda: print(sys.dont_write_bytecode));"
+                f"runpy.run_path({str(OWN / name)!r})"
+            )
+            command = [sys.executable, "-ISc", program]
+            done = subprocess.run(command, capture_output=True, text=True, env={}, check=False)
+            assert_that(done.stdout, equal_to("True\n"))
+
     def test_scripts_are_executable_and_have_a_shebang(self) -> None:
         for name in ("ip_up", "ip_down"):
             assert_that((OWN / name).read_text(), starts_with("#!/usr/bin/env -S python3 -IS\n"))

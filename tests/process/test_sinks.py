@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import threading
 from pathlib import Path
 
@@ -55,6 +56,13 @@ class StreamTests(SinkTestCase):
         os.truncate(self.path, 0)
         stream.write(b"two\n")
         assert_that(self.contents(), equal_to({"log": "two\n"}))
+
+    def test_file_offset_that_the_lease_watchdog_shares_is_not_used(self) -> None:
+        if sys.platform != "linux":
+            self.skipTest("needs a pwrite that appends")
+        with self.path.open("wb", buffering=0) as file:
+            SharedStream(file.fileno(), self.leaving).write(b"one\n")
+            assert_that(file.tell(), equal_to(0))
 
     def test_old_file_is_used_if_reopening_fails(self) -> None:
         stream = self.opened()

@@ -188,6 +188,17 @@ class RehearsalTests(FileTestCase):
             with patch.dict(sys.modules, {f"flip.{module}": None}):
                 self.refused("Repair the installation", cluster={"system": {"ip": ip}})
 
+    def test_check_waits_for_the_disks_of_the_log_and_the_pidfile(self):
+        awaited = []
+        self.patch(rehearsal, "wait_until_thawed", lambda path: awaited.append(path.resolve()))
+        log = self.root.resolve() / "log"
+        pidfile = self.root.resolve() / "pid"
+        running = Predecessor(os.getpid(), str(self.state), (f"--pidfile={pidfile}",))
+        with log.open("w"):
+            rehearsal.rehearse(self.write(), None, running)
+        self.assertIn(log, awaited)
+        self.assertIn(pidfile, awaited)
+
     def test_new_bind_address_that_peers_cannot_reach_is_refused(self):
         self.patch(rehearsal, "is_local", lambda address: True)
         self.rehearse(bind="0.0.0.0")
