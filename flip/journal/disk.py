@@ -83,6 +83,7 @@ class StateDirectory:
         self._stale = path / "journal.stale"
         self._lock = DirectoryLock(path)
         self._files: set[Path] = set()  # the state that is known to have existed
+        self._index_fd: int | None = None
 
     @property
     def name(self) -> str:
@@ -117,9 +118,11 @@ class StateDirectory:
         self._files = self._files | {*filter(os.path.exists, paths)}  # `save` runs in a thread
 
     def unlock(self) -> None:
+        self._close_index()
         self._lock.release()
 
     def connect(self) -> sqlite3.Connection:
+        self._close_index()
         # Mode 0600, because hook configs may contain secrets.
         os.close(open_file(self._database, os.O_RDWR))
         self._know(self._database)
@@ -129,9 +132,26 @@ class StateDirectory:
         database.execute(f"PRAGMA wal_autocheckpoint = {LONG_LOG}")
         with suppress(sqlite3.Error):  # the caller gets the same error on first use
             database.execute("PRAGMA user_version").fetchone()  # makes SQLite read its WAL
-            if wal.dropped_frames(self._database, index):
+            if wal.dropped_frames(self._database, index, self._read_index()):
                 self.mark_stale()
         return database
+
+    def _read_index(self) -> bytes:
+        """Read the open database's WAL index, and keep the file open for as long as the database.
+
+        Closing it would drop SQLite's lock. A reader would then truncate the file, which SQLite has
+        mapped, and this process would die of SIGBUS.
+        """
+        try:
+            self._index_fd = os.open(f"{self._database}-shm", os.O_RDONLY)
+            return os.pread(self._index_fd, wal.INDEX, 0)
+        except OSError:
+            return b""
+
+    def _close_index(self) -> None:
+        if self._index_fd is not None:
+            os.close(self._index_fd)
+            self._index_fd = None
 
     def load(self, name: str = REGISTER) -> bytes | None:
         sync(self._path)  # a killed process may have renamed the file without syncing this

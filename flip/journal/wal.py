@@ -30,22 +30,30 @@ class Index(NamedTuple):
 
 
 def index_of(database: Path) -> Index | None:
-    """Read the WAL index, which survives a killed process until SQLite reopens the database."""
+    """Read the WAL index, which survives a killed process until SQLite reopens the database.
+
+    This process must not have the database open: closing a file drops SQLite's locks on it.
+    """
     with suppress(OSError):
-        content = Path(f"{database}-shm").read_bytes()[:INDEX]
-        if len(content) == INDEX and content[:48] == content[48:96] and content[12]:
-            version, last, stored = (struct.unpack_from("=I", content, at)[0] for at in (0, 16, 96))
-            if version == VERSION:
-                return Index(last, stored, content[32:40])
+        return _parse_index(Path(f"{database}-shm").read_bytes()[:INDEX])
     return None
 
 
-def dropped_frames(database: Path, before: Index | None) -> bool:
+def _parse_index(content: bytes) -> Index | None:
+    if len(content) == INDEX and content[:48] == content[48:96] and content[12]:
+        version, last, stored = (struct.unpack_from("=I", content, at)[0] for at in (0, 16, 96))
+        if version == VERSION:
+            return Index(last, stored, content[32:40])
+    return None
+
+
+def dropped_frames(database: Path, before: Index | None, index: bytes | None = None) -> bool:
     """Return whether SQLite dropped part of the WAL of a database that was just opened.
 
     :param before: the WAL index from before the database was opened.
+    :param index: the first `INDEX` bytes of the present one; by default, `index_of` reads them.
     """
-    now = index_of(database)
+    now = index_of(database) if index is None else _parse_index(index)
     try:
         with open(f"{database}-wal", "rb") as file:
             log = _Log(file.fileno())

@@ -332,6 +332,21 @@ class LockTests(JournalTestCase):
         assert_that(self.after_crash().held(), has_length(2))
 
 
+class ReaderTests(JournalTestCase):
+    def test_reopened_database_keeps_the_lock_on_its_shared_memory(self):
+        """Without it, each reader truncates a file that the node has mapped."""
+        self.journal().close()
+        journal = self.journal()
+        script = (
+            "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
+        )
+        command = [sys.executable, "-S", "-c", script, f"{journal.path}-shm"]
+        for _ in range(2):
+            reader = subprocess.run(command, capture_output=True, text=True)
+            assert_that(reader.stderr, contains_string("BlockingIOError"))
+            journal.rewrite()
+
+
 class DamageTests(JournalTestCase):
     """A database that cannot be read."""
 
