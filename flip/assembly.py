@@ -10,7 +10,7 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.python.failure import Failure
 
 from flip.addresses.managed import with_addresses
@@ -24,6 +24,7 @@ from flip.consensus.history import RevisionHistory
 from flip.consensus.host import HostAccess
 from flip.journal.disk import Disk
 from flip.journal.journal import Journal
+from flip.journal.writer import Background
 from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
 from flip.node import Node
@@ -44,7 +45,8 @@ if TYPE_CHECKING:
 class NodeEnvironment:
     """Everything that differs between a real host and a simulated one; see also `Node`.
 
-    :ivar sync: runs a disk write in a thread.
+    :ivar sync: runs a durable write in a thread.
+    :ivar write: runs a write of the state database in a thread.
     :ivar in_thread: runs other blocking work in a thread.
     :ivar host: reads the configuration file, and finds programs and interfaces.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
@@ -73,6 +75,7 @@ class NodeEnvironment:
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
     crash_source: CrashSourceFactory | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
+    write: Callable[..., Deferred[Any]] = maybeDeferred
 
 
 class ReconfigurableNode(Node):
@@ -110,7 +113,12 @@ class ReconfigurableNode(Node):
             env.rng,
             keys=loaded.keys,
             wall=env.wall,
-            journal=Journal(env.disk, now=env.wall, in_thread=env.sync),
+            journal=Journal(
+                env.disk,
+                now=env.wall,
+                in_thread=env.sync,
+                background=Background(env.reactor, env.write),
+            ),
             runner=env.runner,
             hooks=loaded.hooks,
             failed=env.failed,
@@ -222,4 +230,6 @@ def _checks_use_tls(config: Config) -> bool:
 
 def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:
     keep = env.history.keep if env.history else lambda number, document: None
-    return AcceptorStore(stored, partial(env.disk.save, name=AGREEMENT), env.sync, env.wall, keep)
+    return AcceptorStore(
+        stored, partial(env.disk.save, name=AGREEMENT), env.sync, env.wall, keep, env.reactor
+    )

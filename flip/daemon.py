@@ -50,6 +50,7 @@ from flip.process.preflight import wait_until_thawed
 from flip.process.reaper import start_reaping
 from flip.process.signals import Signals
 from flip.process.systemd import SystemdLink
+from flip.process.write_threads import WriteThreads
 from flip.programs.hooks import Hook
 from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
@@ -130,6 +131,7 @@ class Daemon(MultiService):
             wall=time.time,
             disk=disk,
             sync=self._in_thread,
+            write=WriteThreads(reactor).run,
             in_thread=self._in_thread,
             host=LocalHost(str(config.path)),
             runner=runner,

@@ -201,7 +201,7 @@ class Node(OrderedService):
             self._fences.follow(self._guard)
 
         return [
-            Component("state database", stop=self.journal.close),
+            Component("state database", stop=self.journal.finish),
             Component("event log", stop=parts.events.stop),
             Component("alarms", stop=parts.alarms.stop, remembers={"alarms": parts.alarms}.copy),
             Component(

@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
 
 from flip.consensus.revision import file_digest
 from flip.journal import disk
@@ -64,6 +65,7 @@ class AcceptorStore:
     :param in_thread: runs disk I/O and other slow work in a thread.
     :param now: returns the time in seconds.
     :param keep: called with the number and bytes of each newly committed revision.
+    :param clock: see `GroupCommit`.
     """
 
     def __init__(
@@ -73,17 +75,22 @@ class AcceptorStore:
         in_thread: InThread,
         now: Callable[[], float],
         keep: Callable[[int, bytes], None] = lambda number, document: None,
+        clock: IReactorTime | None = None,
     ) -> None:
         self.state = state
         self.keep = keep
         self.in_thread = in_thread
         self._save = save
-        self._commits = GroupCommit(self._prepare, in_thread, now)
+        self._commits = GroupCommit(self._prepare, in_thread, now, clock, self._write_again)
 
     def write(self, **changes: object) -> Deferred[None]:
         """Update the state in memory at once; fires when it is durable, or fails on error."""
         self.state = msgspec.structs.replace(self.state, **changes)
         return self._commits.wait()
+
+    def _write_again(self) -> None:
+        # The callers of `write` have already reported that their state is not durable.
+        self.write().addErrback(lambda failure: failure.trap(OSError))
 
     def _prepare(self) -> Callable[[], None]:
         state = self.state

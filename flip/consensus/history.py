@@ -40,6 +40,8 @@ class RevisionHistory:
 
     def keep(self, number: int, document: bytes) -> None:
         """Store a revision in the background; a failure is only logged."""
+        if len(self._writing.waiting) >= MOST:  # the disk hangs, and the oldest would be pruned
+            self._writing.waiting[0].cancel()
         self._writing.run(self._in_thread, self._write, number, document).addErrback(
             lambda failure: _log.info(
                 "cannot save revision {number} for 'flip revert': {error}",

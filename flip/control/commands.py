@@ -20,6 +20,8 @@ from flip.monitoring.status import status
 from flip.programs.queue import ProgramControl
 from flip.reconciler import pauses
 
+DURABLE_WITHIN = 4.0  # seconds
+
 
 def commands(
     running: RunningNode,
@@ -43,7 +45,7 @@ def commands(
         running.parts.reconciler.retry(system)
 
     def drain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return running.parts.reconciler.failback.drain(systems(request))
+        return in_time(running.parts.reconciler.failback.drain(systems(request)))
 
     def progress(request: Mapping[str, Any]) -> dict[str, Any]:
         waited = request.get("waited", 0)
@@ -52,7 +54,15 @@ def commands(
         return drain_progress(running.parts, systems(request), waited)._asdict()
 
     def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return running.parts.reconciler.failback.undrain(systems(request))
+        return in_time(running.parts.reconciler.failback.undrain(systems(request)))
+
+    def in_time(durable: Deferred[bool]) -> Deferred[bool]:
+        """Answer "not durable" before the client gives up on a change that is in effect."""
+        if durable.called:
+            return durable
+        answer: Deferred[bool] = Deferred()
+        durable.chainDeferred(answer)
+        return answer.addTimeout(DURABLE_WITHIN, running.parts.clock, lambda *_: False)
 
     def pause(request: Mapping[str, Any]) -> dict[str, Any]:
         seconds = request.get("seconds", pauses.DEFAULT)

@@ -13,7 +13,7 @@ from flip.errors import StateDirectoryInUse
 from flip.journal import wal
 from flip.service_files import make_directory, open_file
 
-BUSY_TIMEOUT = 0.1  # seconds for which another SQLite client may block the reactor
+BUSY_TIMEOUT = 1.0  # seconds for which another SQLite client may delay a transaction
 REGISTER, AGREEMENT = "register.json", "agreement.json"
 LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
 
@@ -22,7 +22,7 @@ class Disk(Protocol):
     """Storage that outlives the process. Every method except `unlock` may raise OSError.
 
     The database holds bulk state that changes often; `save` stores small files that must survive a
-    power failure. Only `save` syncs on every write, and it may be called from another thread.
+    power failure. Only `save` syncs on every write. A running node calls the methods from threads.
     """
 
     @property
@@ -60,6 +60,9 @@ class Disk(Protocol):
 
     def reject(self, mark: str, name: str = REGISTER) -> str:
         """Rename an unreadable saved file; return its new name."""
+
+    def await_writable(self, *, touch: bool) -> None:
+        """Block while the file system is frozen or, with `touch`, cannot change a file's times."""
 
     def mark_stale(self) -> None:
         """Record that the database is missing writes."""
@@ -107,7 +110,8 @@ class StateDirectory:
     @property
     def deleted(self) -> bool:
         """True if the directory or state in it was deleted while this process held the lock."""
-        return self.locked and not (self._lock.effective and all(map(os.path.exists, self._files)))
+        files = self._files.copy()
+        return self.locked and not (self._lock.effective and all(map(os.path.exists, files)))
 
     def lock(self) -> None:
         make_directory(self._path)
@@ -115,7 +119,7 @@ class StateDirectory:
         self._know(*(self._path / name for name in (REGISTER, AGREEMENT)))
 
     def _know(self, *paths: Path) -> None:
-        self._files = self._files | {*filter(os.path.exists, paths)}  # `save` runs in a thread
+        self._files.update([*filter(os.path.exists, paths)])  # one step, because threads call it
 
     def unlock(self) -> None:
         self._close_index()
@@ -127,7 +131,9 @@ class StateDirectory:
         os.close(open_file(self._database, os.O_RDWR))
         self._know(self._database)
         index = wal.index_of(self._database)
-        database = sqlite3.connect(self._database, timeout=BUSY_TIMEOUT, isolation_level=None)
+        database = sqlite3.connect(
+            self._database, timeout=BUSY_TIMEOUT, isolation_level=None, check_same_thread=False
+        )
         # A checkpoint blocks on the disk; this makes it a tenth as frequent as the default.
         database.execute(f"PRAGMA wal_autocheckpoint = {LONG_LOG}")
         with suppress(sqlite3.Error):  # the caller gets the same error on first use
@@ -178,6 +184,18 @@ class StateDirectory:
         self._files = self._files - {self._path / name}
         return str(aside)
 
+    def await_writable(self, *, touch: bool) -> None:
+        # SQLite's first write goes to a mapped file. A thread that hangs in that page fault holds
+        # a lock on the address space, for which `fork` and `mmap` in the reactor's thread wait.
+        descriptor = self._lock.descriptor
+        if descriptor is None:
+            return
+        with suppress(OSError):
+            if touch:
+                os.utime(descriptor)
+            else:
+                os.pwrite(descriptor, b"", 0)
+
     def mark_stale(self) -> None:
         os.close(open_file(self._stale, os.O_WRONLY))
 
@@ -205,6 +223,11 @@ class DirectoryLock:
     @property
     def held(self) -> bool:
         return self._fd is not None
+
+    @property
+    def descriptor(self) -> int | None:
+        """The open lock file, while the lock is held."""
+        return self._fd
 
     @property
     def effective(self) -> bool:

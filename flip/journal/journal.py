@@ -23,7 +23,7 @@ from flip.journal.store import (
     ReleaseDuty,
     Store,
 )
-from flip.journal.writer import Writer
+from flip.journal.writer import Background, Writer
 
 __all__ = ["Event", "EventDetails", "Held", "Journal", "QuarantineRecord"]
 
@@ -31,28 +31,35 @@ __all__ = ["Event", "EventDetails", "Held", "Journal", "QuarantineRecord"]
 class Journal:
     """The persistent state of one node, in storage that no other running node uses.
 
-    Reads are served from memory and are always current. A full, read-only or damaged disk is
-    reported but never blocks the node; `error` is set until everything has been written again.
+    Reads are served from memory and are always current. A full, read-only, hung or damaged disk is
+    reported but never blocks the node; `error` is set until it can be written again.
 
     Open the journal in the process that uses it, because locks and database connections do not
     survive a fork.
     """
 
     def __init__(
-        self, disk: Disk, *, now: Callable[[], float], in_thread: InThread = maybeDeferred
+        self,
+        disk: Disk,
+        *,
+        now: Callable[[], float],
+        in_thread: InThread = maybeDeferred,
+        background: Background | None = None,
     ) -> None:
         """Create a journal without opening it.
 
         :param now: returns the wall-clock time in seconds.
-        :param in_thread: runs a blocking write off the reactor thread.
+        :param in_thread: runs a write of the grant store off the reactor thread.
+        :param background: does so for the database, and limits the wait for both.
         """
         self.path = disk.name
         self.clean = False
         self._disk = disk
         self._now = now
-        self._writer = Writer(disk, now)
+        self._writer = Writer(disk, now, background)
+        clock = background.clock if background else None
         self._grant_store = GrantStore(
-            disk, now, in_thread, self._writer.report, self._writer.report_persistent
+            disk, now, in_thread, self._writer.report, self._writer.report_persistent, clock
         )
 
     def open(self) -> None:
@@ -71,15 +78,29 @@ class Journal:
 
     def close(self) -> None:
         """Flush and close the journal; unlock the directory unless a write is in progress."""
-        finished = self._grant_store.close()
+        finished = self._grant_store.close(flush=not self._writer.writing)
         self._writer.close()
-        if finished:
+        if finished and not self._writer.writing:
             self._disk.unlock()
+
+    async def finish(self) -> None:
+        """Wait for the pending writes, unless the disk hangs, and then close the journal."""
+        await self.settled()
+        self.close()
+
+    async def settled(self) -> None:
+        """Test the disk, and wait until the database is up to date or `error` is set."""
+        await self._writer.settled()
+
+    @property
+    def hung(self) -> bool:
+        """True while the disk does not complete a write; the process cannot exit until it does."""
+        return self._writer.hung
 
     def rewrite(self) -> Deferred[bool]:
         """Write the state again after its files were deleted; the result is that of `durable`."""
         self._writer.rewrite()
-        return self.durable()
+        return Deferred.fromCoroutine(self.settled()).addCallback(lambda _: self.durable())
 
     @property
     def _contents(self) -> Contents:
@@ -161,6 +182,14 @@ class Journal:
     def hold_all(self, records: Iterable[Held]) -> None:
         """Insert or replace the records of several data points."""
         self._writer.hold_all({(held.system, held.datum): held for held in records})
+
+    def is_recording(self, system: str, datum: str) -> bool:
+        """Return whether `alive` must wait for a data point's record; see `progressed`."""
+        return self._writer.is_recording((system, datum))
+
+    def progressed(self) -> Deferred[None]:
+        """Fire when `is_recording` may have become false."""
+        return self._writer.progressed()
 
     def forget(self, system: str, datum: str, *, defer: bool = False) -> None:
         """Delete the record of a data point; see `note_event` for `defer`."""
@@ -287,7 +316,6 @@ class Journal:
 
         :param defer: leave the write to the next transaction, `batch` or `write_pending`.
         """
-        text = text.encode(errors="backslashreplace").decode()
         self._writer.note_event(kind, text, about, defer=defer)
 
     def on_event(self, observer: Callable[[], None]) -> None:
@@ -305,11 +333,11 @@ class Journal:
         return self._writer.inherited
 
     def events(self, limit: int) -> list[Event]:
-        """Return the latest events, oldest first; only unwritten ones if the disk is unreadable."""
+        """Return the latest events, oldest first."""
         return self._writer.events(limit)
 
     def events_after(self, id: int, limit: int) -> list[Event]:
-        """Return the first events after `id`, oldest first, with the same caveat as `events`."""
+        """Return the first events after `id`, oldest first."""
         return self._writer.events_after(id, limit)
 
     def batch(self) -> AbstractContextManager[None]:
@@ -321,8 +349,8 @@ class Journal:
         return self._grant_store.durable()
 
     def write_pending(self) -> None:
-        """Retry failed and deferred writes; call periodically."""
-        self._writer.flush()
+        """Retry failed and deferred writes, and notice a frozen disk; call periodically."""
+        self._writer.flush(probe=True)
         self._grant_store.write_pending()
 
     def _remember_drains(self) -> None:

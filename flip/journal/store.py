@@ -7,6 +7,7 @@ import math
 import sqlite3
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple
@@ -117,6 +118,27 @@ class Event(NamedTuple):
     about: EventDetails = NOTHING
 
 
+class EventRow(NamedTuple):
+    """An event as it is stored; any column but `id` may be damaged."""
+
+    time: float | None
+    kind: bytes | None
+    text: bytes | None
+    id: int
+    about: bytes | None
+
+    @classmethod
+    def of(cls, event: Event) -> EventRow:
+        """Encode an event."""
+        about = None if event.about == NOTHING else msgspec.json.encode(event.about)
+        return cls(event.time, event.kind.encode(), event.text.encode(), event.id, about)
+
+    def event(self) -> Event:
+        """Decode what is readable."""
+        about = _about(self.about)
+        return Event(_finite(self.time), _text(self.kind), _text(self.text), self.id, about)
+
+
 class QuarantineRecord(NamedTuple):
     """A node's failure history for one system; see `flip.reconciler.quarantine`.
 
@@ -151,6 +173,10 @@ class Contents:
     failures: dict[str, tuple[ProgramFailure, ...]] = field(default_factory=dict)  # by alarm code
     unleased: tuple[tuple[str, ...], ...] = ()
     inherited_fences: tuple[tuple[str | None, float], ...] | None = None
+
+    def copy(self) -> Contents:
+        """Return a snapshot that a different thread can read."""
+        return Contents(**{name: copy(value) for name, value in vars(self).items()})
 
 
 class Store:
@@ -350,17 +376,21 @@ class Store:
         """Return the first events after `id`, oldest first."""
         return self._events_by("WHERE rowid > ? ORDER BY rowid LIMIT ?", id, limit)
 
+    def event_rows(self) -> Iterator[EventRow]:
+        """Return all events without decoding them, oldest first."""
+        return self._event_rows("ORDER BY rowid")
+
     def _events_by(self, which: str, *values: int) -> list[Event]:
+        return [row.event() for row in self._event_rows(which, *values)]
+
+    def _event_rows(self, which: str, *values: int) -> Iterator[EventRow]:
         about = "(SELECT fields FROM about WHERE event = events.rowid)" if self._has_about else "''"
         rows = self._database.execute(
             "SELECT CAST(time AS REAL), CAST(kind AS BLOB), CAST(text AS BLOB), rowid,"
             f" CAST({about} AS BLOB) FROM events {which}",
             values,
         )
-        return [
-            Event(_finite(time), _text(kind), _text(text), id, _about(fields))
-            for time, kind, text, id, fields in rows
-        ]
+        return map(EventRow._make, rows)
 
     def close(self) -> None:
         self._database.close()

@@ -1,16 +1,25 @@
-"""The journal's write path, including recovery from disk failures."""
+"""The journal's write path, including recovery from a disk that fails or hangs."""
 
 from __future__ import annotations
 
 import sqlite3
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
+from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
+
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
+from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 
 from flip.errors import JournalUnreadable, StateDirectoryInUse
+from flip.journal.database import Database
 from flip.journal.disk import Disk
+from flip.journal.event_history import EventHistory
+from flip.journal.grant_store import InThread, Point
+from flip.journal.stale_mark import StaleMark
 from flip.journal.store import (
     EVENTS_KEPT,
     NOTHING,
@@ -18,87 +27,171 @@ from flip.journal.store import (
     Contents,
     Event,
     EventDetails,
+    EventRow,
     Held,
     Store,
 )
 from flip.log import Logger
 from flip.observers import call_each
+from flip.timers import Timers
 
 RETRY = 5.0  # seconds between write attempts after a failure
 REPORT = 60.0  # minimum seconds between reports of a persistent error
+OVERDUE = 0.5  # seconds for which a claim waits for a transaction
+HUNG = 3.0  # further seconds after which that transaction is an error
+MOST_CHANGES = 100  # a longer queue is replaced by a rewrite of the entire state
 FAILURES = (OSError, sqlite3.Error, JournalUnreadable)
 
 _log = Logger()
 
 
+class Background(NamedTuple):
+    """What a writer needs to keep the disk away from the reactor.
+
+    :ivar in_thread: must be able to run two functions at once.
+    """
+
+    clock: IReactorTime
+    in_thread: InThread
+
+
+@dataclass
+class _Transaction:
+    """The write in progress."""
+
+    changes: list[Change]
+    held: Mapping[Point, Held | None]
+    newest_event: int
+    rewrites: bool
+    overdue: bool = False
+    hung: bool = False
+
+
 class Writer:
     """Writes changes incrementally, and rewrites the entire state after a failure.
 
-    Committed writes survive a killed process; a power failure may lose the most recent ones.
+    One transaction runs at a time, and later changes are collected for the next. Committed writes
+    survive a killed process; a power failure may lose the most recent ones.
 
     :param now: returns the wall-clock time in seconds.
+    :param background: without it, every write blocks. `open` and `close` always do.
     :ivar contents: the state to persist, except for events. A caller that modifies it must pass the
         same change to `write`.
-    :ivar error: the reason that the database cannot be written; None if it is up to date.
+    :ivar error: the reason that the database cannot be written; None if it can.
     :ivar newest: the ID of the latest event.
     :ivar inherited: the ID of the latest event from previous runs.
     :ivar observers: callbacks that run after each event.
     """
 
-    def __init__(self, disk: Disk, now: Callable[[], float]) -> None:
+    def __init__(
+        self, disk: Disk, now: Callable[[], float], background: Background | None = None
+    ) -> None:
         self.contents = Contents()
         self.error: str | None = None
-        self._disk = disk
-        self._now = now
-        self._store: Store | None = None
-        self._changes: list[Change] = []
-        self._held: dict[tuple[str, str], Held | None] = {}  # not on disk yet
-        self._pending_events: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
         self.newest = self.inherited = 0
         self.observers: list[Callable[[], None]] = []
+        self._disk = disk
+        self._now = now
+        self._background = background
+        self._timers = Timers(background.clock) if background else None
+        self._database = Database(disk, now)
+        self._stale_mark = StaleMark(disk, self._run)
+        self._history = EventHistory()
+        self._transaction: _Transaction | None = None
+        self._waiting: list[Deferred[None]] = []
+        self._changes: list[Change] = []
+        self._held: dict[Point, Held | None] = {}  # for the next transaction
+        self._pending_events: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
+        self._must_rewrite = False
         self._opened = self._batching = False
         self._tried = self._reported = float("-inf")
 
     def open(self) -> None:
-        """Load `contents`, and test whether the database is writable.
+        """Load `contents` and the events, and test whether the database is writable.
 
         :raises StateDirectoryInUse: another running process uses the directory.
         """
         try:
-            store = self._connect()
-            self.contents = store.found or self.contents
-            self.newest = self.inherited = max(self.newest, store.newest_event())
-            if self._disk.stale:
-                self.contents.complete = False
-                self.report(
-                    "the last writes of the previous run are missing or damaged; every resource"
-                    " is treated as possibly active on this node until its state is determined"
-                )
-            self._apply(
-                store, partial(Store.remember, name="complete", value=self.contents.complete)
-            )
+            self._load(self._database.connect())
         except FAILURES as error:
             self._fail(str(error))
+        self._report_notices()
         self._opened = True
+        self.flush()
+
+    def _load(self, store: Store) -> None:
+        self.contents = store.found or self.contents
+        self.newest = self.inherited = max(self.newest, store.newest_event())
+        self._history = EventHistory()
+        try:
+            self._history.extend(store.event_rows())
+        except sqlite3.Error as error:  # a read error does not imply that writes fail
+            self.report(f"cannot read events ({error})")
+        if self._disk.stale:
+            self.contents.complete = False
+            self.report(
+                "the last writes of the previous run are missing or damaged; every resource"
+                " is treated as possibly active on this node until its state is determined"
+            )
+        store.apply([partial(Store.remember, name="complete", value=self.contents.complete)])
+        self._disk.clear_stale()
 
     def close(self) -> None:
-        """Flush pending writes, and close the database."""
-        self._tried = float("-inf")
-        self.flush()
+        """Flush pending writes and close the database, unless it is `writing`."""
+        if not self.writing:
+            self._background = None
+            self._tried = float("-inf")
+            self.flush()
+            self._database.close()
         self._opened = False
-        if self._store is not None:
-            self._store.close()
-            self._store = None
+        if self._timers is not None:
+            self._timers.stop()
+
+    @property
+    def writing(self) -> bool:
+        """True while a transaction is in progress."""
+        return self._transaction is not None
+
+    @property
+    def hung(self) -> bool:
+        """True while the disk does not complete a transaction."""
+        return self._transaction is not None and self._transaction.hung
+
+    def is_recording(self, point: Point) -> bool:
+        """Return whether a data point's record is on its way to a disk that is not overdue."""
+        transaction = self._transaction
+        if transaction is None or transaction.overdue:
+            return False
+        return point in self._held or point in transaction.held
+
+    def progressed(self) -> Deferred[None]:
+        """Fire when the present transaction has ended, or has become overdue or hung."""
+        if not self.writing or self.hung:
+            return succeed(None)
+        waiting: Deferred[None] = Deferred()
+        self._waiting.append(waiting)
+        return waiting
+
+    async def settled(self) -> None:
+        """Test the disk, and wait until everything is written, has failed or is `hung`."""
+        self.flush(probe=True)
+        while self.writing and not self.hung:
+            await self.progressed()
+        if not self.hung:
+            await self._stale_mark.settled()
 
     def rewrite(self) -> None:
         """Open the database again, and write the entire state into it."""
-        self.close()
-        self._opened, self._tried = True, float("-inf")
-        self.write(partial(Store.replace, contents=self.contents))
+        self._must_rewrite = True
+        self._tried = float("-inf")
+        self.write()
 
     def write(self, *changes: Change) -> None:
-        """Write changes immediately, or at the end of the current `batch`."""
+        """Write changes now, or at the end of the current `batch`."""
         self._changes += changes
+        if len(self._changes) > MOST_CHANGES and self.error is not None:
+            self._changes.clear()
+            self._must_rewrite = True
         if not self._batching:
             self.flush()
 
@@ -134,25 +227,106 @@ class Writer:
             self._batching = False
             self.flush()
 
-    def flush(self) -> None:
-        """Write pending changes; after a failure, retry at most every `RETRY` seconds."""
-        if not self._opened or not (
-            self._changes or self._held or self._pending_events or self.error
-        ):
+    def flush(self, *, probe: bool = False) -> None:
+        """Write pending changes; after a failure, retry at most every `RETRY` seconds.
+
+        :param probe: test the disk even if nothing is pending.
+        """
+        if not self._opened or self.writing or not (probe or self._has_pending):
             return
         if self.error is not None and abs(self._now() - self._tried) < RETRY:
             return
-        try:
-            if self._store is None:
-                self._apply(self._connect(), partial(Store.replace, contents=self.contents))
-            else:
-                self._apply(self._store, *self._changes)
-        except (*FAILURES, StateDirectoryInUse) as error:
-            self._fail(str(error))
-            return
+        self._transaction = transaction = self._take_pending()
+        written = self._run(partial(self._commit, transaction))
+        if not written.called and self._timers is not None:
+            self._timers.start(OVERDUE, self._become_overdue)
+        written.addBoth(self._ended, transaction)
+
+    @property
+    def _has_pending(self) -> bool:
+        return bool(self._changes or self._held or self._pending_events or self._must_rewrite)
+
+    def _take_pending(self) -> _Transaction:
+        changes = self._changes
+        if self._must_rewrite:
+            changes = [partial(Store.replace, contents=self.contents.copy())]
+        elif self._held:
+            changes.append(partial(Store.hold, held=self._held))
+        changes += [partial(Store.note_event, event=event) for event in self._pending_events]
+        transaction = _Transaction(changes, self._held, self.newest, self._must_rewrite)
+        self._changes = []
+        self._held = {}
+        self._must_rewrite = False
+        return transaction
+
+    def _run(self, write: Callable[[], None]) -> Deferred[None]:
+        if self._background is None:
+            return maybeDeferred(write)
+        return maybeDeferred(self._background.in_thread, write)  # starting a thread can fail
+
+    def _commit(self, transaction: _Transaction) -> None:
+        """Block until a transaction is written. This is the only method that a thread runs."""
+        if self._background is not None:
+            self._disk.await_writable(touch=bool(transaction.changes))
+        if transaction.changes:
+            self._database.apply(transaction.changes, reconnect=transaction.rewrites)
+
+    def _become_overdue(self) -> None:
+        assert self._transaction is not None
+        assert self._timers is not None
+        self._transaction.overdue = True
+        self._stale_mark.set(True)  # hooks now run ahead of their records
+        self._timers.start(HUNG, self._become_hung)
+        self._wake_waiting()
+
+    def _become_hung(self) -> None:
+        assert self._transaction is not None
+        self._transaction.hung = True
+        self.error = "the disk does not complete a write"
+        self.report_persistent(
+            f"{self.error}. flip keeps running from memory, but cannot exit or restart. Thaw the"
+            " file system, or check its storage."
+        )
+        self._wake_waiting()
+
+    def _ended(self, failure: Failure | None, transaction: _Transaction) -> None:
+        self._transaction = None
+        if self._timers is not None:
+            self._timers.clear()
+        if failure is None:
+            self._succeeded(transaction)
+        else:
+            if not failure.check(*FAILURES, StateDirectoryInUse):
+                _log.failure("unexpected error writing the state database", failure)
+            self._fail(failure.getErrorMessage())
+        self._report_notices()
+        self.flush()
+        self._wake_waiting()
+
+    def _succeeded(self, transaction: _Transaction) -> None:
+        while self._pending_events and self._pending_events[0].id <= transaction.newest_event:
+            self._pending_events.popleft()
+        if not (transaction.overdue and self._has_pending):
+            self._stale_mark.set(False)
         if self.error is not None:
             self.error = None
             _log.info("state database {path}: writable again, nothing lost", path=self._disk.name)
+
+    def _fail(self, error: str) -> None:
+        self._must_rewrite = True
+        self._stale_mark.set(True)
+        self.error = error
+        self._tried = self._now()
+        self.report_persistent(
+            f"cannot be written ({error}). flip keeps running, but after a crash it would not know"
+            " which resources it held. Free disk space, or make the directory and its files"
+            " writable for this user (chown)."
+        )
+
+    def _wake_waiting(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        for deferred in waiting:
+            deferred.callback(None)
 
     def note_event(
         self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
@@ -166,60 +340,23 @@ class Writer:
         now = self._now()
         # IDs follow the time in milliseconds, so they increase even if the last events were lost.
         self.newest = max(self.newest + 1, int(now * 1000))
-        self._pending_events.append(Event(now, kind, text, self.newest, about))
+        text = text.encode(errors="backslashreplace").decode()
+        event = Event(now, kind, text, self.newest, about)
+        self._history.extend([EventRow.of(event)])
+        self._pending_events.append(event)
         call_each(self.observers)
 
     def events(self, limit: int) -> list[Event]:
-        """Return the latest events, oldest first; only unwritten ones if the disk is unreadable."""
-        return [*self._read(lambda store: store.events(limit)), *self._pending_events][-limit:]
+        """Return the latest events, oldest first."""
+        return self._history.last(limit)
 
     def events_after(self, id: int, limit: int) -> list[Event]:
-        """Return the first events after `id`, oldest first, with the same caveat as `events`."""
-        known = self._read(lambda store: store.events_after(id, limit))
-        return [*known, *(event for event in self._pending_events if event.id > id)][:limit]
+        """Return the first events after `id`, oldest first."""
+        return self._history.after(id, limit)
 
-    def _read(self, read: Callable[[Store], list[Event]]) -> list[Event]:
-        try:
-            return read(self._store) if self._store is not None else []
-        except sqlite3.Error as error:  # a read error does not imply that writes fail
-            self.report_persistent(f"cannot read events ({error})")
-            return []
-
-    def _connect(self) -> Store:
-        self._disk.lock()
-        try:
-            self._store = Store(self._disk.connect())
-        except JournalUnreadable as error:
-            stamp = datetime.fromtimestamp(self._now(), UTC).strftime("%Y%m%dT%H%M%SZ")
-            aside = self._disk.set_aside(stamp)
-            self.report(f"{error} The file was moved to {aside}, and a new one is created.")
-            self._store = Store(self._disk.connect())
-        return self._store
-
-    def _apply(self, store: Store, *changes: Change) -> None:
-        events = [partial(Store.note_event, event=event) for event in self._pending_events]
-        store.apply([*changes, partial(Store.hold, held=self._held), *events])
-        self._disk.clear_stale()
-        self._changes.clear()
-        self._held.clear()
-        self._pending_events.clear()
-
-    def _fail(self, error: str) -> None:
-        if self._store is not None:
-            self._store.close()
-            self._store = None
-        self._changes.clear()  # the next attempt rewrites everything from memory
-        if self._disk.locked:
-            # Best effort: creating an empty file often succeeds even on a full disk.
-            with suppress(OSError):
-                self._disk.mark_stale()
-        self.error = error
-        self._tried = self._now()
-        self.report_persistent(
-            f"cannot be written ({error}). flip keeps running, but after a crash it would not know"
-            " which resources it held. Free disk space, or make the directory and its files"
-            " writable for this user (chown)."
-        )
+    def _report_notices(self) -> None:
+        while self._database.notices:
+            self.report(self._database.notices.pop(0))
 
     def report_persistent(self, text: str) -> None:
         """Report a persistent error, at most once every `REPORT` seconds."""

@@ -488,6 +488,7 @@ class SystemReconciler:
     def run_hooks(self) -> None:
         """Start the queued hooks that may run now; their claims must already be published."""
         together: list[Job] = []
+        unrecorded: list[str] = []
         now, holdings, provided = self._situations(), self.holdings, self._attempts.provided
         downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
         for datum in self._hook_queue.ready(together, downs):
@@ -497,10 +498,14 @@ class SystemReconciler:
             event = self._event(datum, holding, now)
             if event is None:
                 self.mark((datum,))
+            elif event == "alive" and self._journal.is_recording(self.system.name, datum):
+                unrecorded.append(datum)
             elif provided and holding.outdated is None and holding.error is None:
                 together.append((event, datum, holding))
             else:
                 self._begin(self._run(event, datum, holding), 1)
+        if unrecorded:
+            self._journal.progressed().addCallback(lambda _: self.mark(unrecorded))
         if together:
             self._begin(self._run_together(together), len(together))
         if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks

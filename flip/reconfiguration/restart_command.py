@@ -94,6 +94,7 @@ class ProcessRestart:
 
         async def check() -> Callable[[], bool]:
             nonlocal version, control
+            await self._refuse_hung_disk()
             await self._restore_state()
             config = self._node.parts.config
             checked = _stamps(config)
@@ -104,7 +105,7 @@ class ProcessRestart:
             witness = await self._in_thread(_next_witness, config)
             if witness is not None and (reason := witness_obstacle(self._node.parts, *witness)):
                 raise CannotRestart(f"Its file changes the witness, but {reason}.")
-            return lambda: _stamps(config) != checked or self._has_lost_state()
+            return lambda: self._has_disk_trouble() or _stamps(config) != checked
 
         handover = await self._prepare(check)
         how = f"keeping its resources for up to {RESTART_GRACE:.0f} s"
@@ -118,8 +119,19 @@ class ProcessRestart:
         answer["in_touch"] = parts.membership.has_quorum
         return answer
 
-    def _has_lost_state(self) -> bool:
-        return self._disk is not None and self._disk.deleted
+    def _has_disk_trouble(self) -> bool:
+        return self._disk is not None and (self._node.parts.journal.hung or self._disk.deleted)
+
+    async def _refuse_hung_disk(self) -> None:
+        if self._disk is None:
+            return
+        journal = self._node.parts.journal
+        await journal.settled()
+        if journal.hung:
+            raise CannotRestart(
+                "Its disk does not complete a write, so the next run could not start. Thaw the file"
+                " system, or check its storage."
+            )
 
     async def _restore_state(self) -> None:
         """Write the state again if it was deleted, because the next run starts from it."""
@@ -127,7 +139,7 @@ class ProcessRestart:
             return
         parts = self._node.parts
         try:
-            self._disk.lock()
+            await self._in_thread(self._disk.lock)
             if self._acceptor_store is not None:
                 await self._acceptor_store.write()
             if not await parts.journal.rewrite() or self._disk.deleted:

@@ -40,9 +40,19 @@ class SimulatedNode(ReconfigurableNode):
         reactor.at_end.append(disk.vanish)
         runner, seed = SimulatedHooks(machine, reactor), f"{world.seed} {machine.id} {run}"
 
+        def unless_hung(write: Callable[[], None]) -> Deferred[None]:
+            # The stale mark appears before the next run can look for it; see `StaleMark`.
+            if not machine.disk.hung or write == disk.mark_stale:
+                return maybeDeferred(write)
+            resumed: Deferred[None] = Deferred()
+            machine.disk.blocked.append(lambda: reactor.callLater(0, resumed.callback, None))
+            return resumed.addCallback(lambda _: write())
+
         def sync(write: Callable[[], None]) -> Deferred[None]:
-            latency = machine.disk.latency
-            return deferLater(reactor, latency, write) if latency else maybeDeferred(write)
+            if not machine.disk.latency:
+                return unless_hung(write)
+            delayed: Deferred[None] = deferLater(reactor, machine.disk.latency)
+            return delayed.addCallback(lambda _: unless_hung(write))
 
         stored, loaded = None, _loaded(machine.config)
         if machine.file is not None:
@@ -55,6 +65,7 @@ class SimulatedNode(ReconfigurableNode):
             wall=machine.wall,
             disk=disk,
             sync=sync,
+            write=unless_hung,
             in_thread=maybeDeferred,
             host=host,
             runner=runner,

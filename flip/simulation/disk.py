@@ -1,9 +1,10 @@
-"""An in-memory disk that survives process crashes and can be slow, full or lost."""
+"""An in-memory disk that survives process crashes and can be slow, hung, full or lost."""
 
 from __future__ import annotations
 
 import random
 import sqlite3
+from collections.abc import Callable
 
 from flip.errors import StateDirectoryInUse
 from flip.journal.disk import REGISTER
@@ -26,6 +27,7 @@ class MemoryDisk:
     :param name: the name shown in messages.
     :ivar latency: seconds that a durable write takes.
     :ivar saved: file contents by name; see `flip.journal.disk.Disk.save`.
+    :ivar hung: whether writes block until `resume`, which calls the functions in `blocked`.
     """
 
     def __init__(self, name: str) -> None:
@@ -37,6 +39,19 @@ class MemoryDisk:
         self.saved: dict[str, bytes] = {}
         self._durable: bytes | None = None  # snapshot of the database at the last `save`
         self._writable = True
+        self.hung = False
+        self.blocked: list[Callable[[], object]] = []
+
+    @property
+    def working(self) -> bool:
+        """True unless the disk is full or hung."""
+        return self.writable and not self.hung
+
+    def resume(self) -> None:
+        """End a hang."""
+        self.hung = False
+        while self.blocked:
+            self.blocked.pop(0)()
 
     @property
     def writable(self) -> bool:
@@ -124,6 +139,7 @@ class Mount:
     def vanish(self) -> None:
         """Roll back uncommitted writes and release the lock, as when the process dies."""
         if self.locked:
+            self._disk.blocked.clear()
             self._disk.database().rollback()
             self._disk.user = None
 
@@ -142,6 +158,9 @@ class Mount:
     def reject(self, mark: str, name: str = REGISTER) -> str:
         del self._disk.saved[name]
         return f"{self.name}.{name}.unreadable-{mark}"
+
+    def await_writable(self, *, touch: bool) -> None:
+        """Return at once; `flip.simulation.daemon` holds back the whole write."""
 
     def mark_stale(self) -> None:
         self._disk.stale = True

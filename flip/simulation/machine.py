@@ -251,6 +251,7 @@ class Machine:
         self._eligibility.clear()
         if self.ticket is None:
             self.check_faults.paused.clear()
+        self.disk.resume()  # no process starts on a hung disk
         self._starts += 1
         self.reactor = self.spawn(DAEMON)
         self.node = self.world.daemon(self, self.reactor, self._starts)

@@ -395,6 +395,7 @@ class DamageTests(JournalTestCase):
         for when, text in (("'x'", "CAST(x'ff41' AS TEXT)"), ("9e999", "NULL"), ("5", "'b'")):
             database.execute(f"INSERT INTO events VALUES ({when}, 'kind', {text})")
         database.close()
+        journal = self.after_crash()
         expected = [(0.0, "kind", "\\xffA"), (0.0, "kind", ""), (5.0, "kind", "b")]
         assert_that([event[:3] for event in journal.events(9)], equal_to(expected))
         assert_that(journal.error, none())
@@ -402,7 +403,8 @@ class DamageTests(JournalTestCase):
     def test_unreadable_events_are_not_a_write_error(self) -> None:
         journal = self.journal()
         journal.note_event("kind", "text")
-        self.patch(Store, "events", _refuse)
+        self.patch(Store, "event_rows", _refuse)
+        journal = self.after_crash()
         assert_that(journal.events(9)[0].text, contains_string("cannot read"))
         assert_that(journal.error, none())
 
@@ -457,7 +459,7 @@ class UnwritableTests(JournalTestCase):
 
     def fill(self, journal: Journal) -> None:
         """Stop the database from growing."""
-        store = journal._writer._store
+        store = journal._writer._database.store
         assert store is not None
         store._database.execute("PRAGMA max_page_count = 1")  # clamped to the current size
 

@@ -129,6 +129,12 @@ class CommandTests(FileTestCase):
         (self.state / "register.new").mkdir()
         self.refused("cannot be written again")
 
+    def test_restart_is_refused_if_the_disk_hangs_even_after_the_check(self):
+        self.successResultOf(self.restart())
+        self.patch(Journal, "hung", True)
+        assert self.outdated()
+        self.refused("does not complete a write")
+
     def test_writing_the_file_invalidates_the_check(self):
         self.successResultOf(self.restart())
         self.write(log_level="debug")

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from flip.simulation.faults import Fault, Span
 from flip.simulation.faults.changes import Apply, MoveTo
-from flip.simulation.faults.clocks import ClockStep, Drift, Slow, SlowDisk
+from flip.simulation.faults.clocks import ClockStep, Drift, HangDisk, Slow, SlowDisk
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.faults.hooks import (
     FailCheck,
@@ -107,6 +107,7 @@ def faults() -> st.SearchStrategy[Fault]:
         st.builds(Duplicate, spans(), PERCENTS),
         st.builds(Reorder, spans(), PERCENTS),
         st.builds(Slow, spans(), NODES, PERCENTS),
+        st.builds(HangDisk, spans(), NODES),
         st.builds(SlowDisk, spans(), NODES, PERCENTS),
         st.builds(Drift, spans(), NODES, st.floats(-50, 50)),
         st.builds(ClockStep, spans(), NODES, st.floats(-1e6, 1e6)),

@@ -1,4 +1,4 @@
-"""Timing faults: clock drift, clock jumps, slow CPUs and slow disks."""
+"""Timing faults: clock drift, clock jumps, slow CPUs and slow or hung disks."""
 
 from __future__ import annotations
 
@@ -71,6 +71,23 @@ class SlowDisk(_Delay):
 
     def clear(self, machine: Machine) -> None:
         machine.disk.latency = 0.0
+
+
+@dataclass(frozen=True)
+class HangDisk(NodeFault):
+    """A frozen file system, or storage that pauses."""
+
+    kind: ClassVar[str] = "hang-disk"
+    example: ClassVar[str] = "flip@60-120"
+    meaning: ClassVar[str] = (
+        "writes to the state directory block, at most until the node next starts."
+    )
+
+    def inject(self, machine: Machine) -> None:
+        machine.disk.hung = True
+
+    def clear(self, machine: Machine) -> None:
+        machine.disk.resume()
 
 
 @dataclass(frozen=True)

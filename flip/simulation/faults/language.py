@@ -80,6 +80,7 @@ KINDS: dict[str, type[Fault]] = {
         changes.FileByFile,
         clocks.Slow,
         clocks.SlowDisk,
+        clocks.HangDisk,
         clocks.Drift,
         clocks.ClockStep,
     )

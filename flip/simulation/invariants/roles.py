@@ -156,7 +156,7 @@ class FollowsPrimary(Invariant):
         if history.owner is None:
             return
         owner = self.world[history.owner]
-        if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.writable):
+        if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.working):
             history.since = now
         history.settled |= now - history.since > self.truth.settling
         together = [id for id in results if self._in_touch(id, history.owner)]
@@ -169,7 +169,7 @@ class FollowsPrimary(Invariant):
     def _follow_replacements(self, history: _History) -> None:
         now = self.world.now
         name = history.settings.name
-        witnesses = [machine for machine in self.truth.running() if machine.disk.writable]
+        witnesses = [machine for machine in self.truth.running() if machine.disk.working]
         owners = {
             machine.id: machine.beliefs.role_report(machine.id, name).term.owner
             for machine in witnesses
@@ -247,7 +247,7 @@ class FollowsPrimary(Invariant):
         one, two = self.world[id], self.world[owner]
         if id == owner or self.truth.lossy or not (one.running and two.running):
             return False
-        able = (each.disk.writable and not (each.leaving or each.blind) for each in (one, two))
+        able = (each.disk.working and not (each.leaving or each.blind) for each in (one, two))
         return all(able) and one.beliefs.ready and self.truth.mutual(id, owner)
 
     def _notice_time(self, history: _History, machine: Machine) -> float:

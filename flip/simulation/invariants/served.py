@@ -270,4 +270,4 @@ def _granting(system: System) -> object:
 
 
 def _cannot_vote(machine: Machine) -> bool:
-    return not (machine.beliefs.can_grant and machine.disk.writable)
+    return not (machine.beliefs.can_grant and machine.disk.working)

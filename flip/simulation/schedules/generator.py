@@ -53,6 +53,7 @@ DEMOTIONS = 0.5  # share of those: one node stays demoted after the other faults
 DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
 SERVICES = 5_000_000  # first seed with units, roles, pauses and watchdogs
 SILENCE = 6_000_000  # first seed with primaries that are silent or slow to boot
+HUNG_DISKS = 7_000_000  # first seed with disks that hang
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
@@ -63,9 +64,12 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     seed `CONSENSUS` on by consensus. From seed `RESTARTS` on, nodes also restart gracefully, and
     only a quarter of the schedules have changes. From seed `PENALTIES` on, the system has several
     checks. From seed `SERVICES` on, it has a service instead, and from seed `SILENCE` on a primary.
+    From seed `HUNG_DISKS` on, disks hang in a schedule of any earlier kind.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= HUNG_DISKS:
+        return _with_hung_disks(seed, servers)
     if seed >= SILENCE:
         return _with_silence(seed, servers)
     if seed >= SERVICES:
@@ -128,6 +132,23 @@ def _with_silence(seed: int, servers: int | None) -> Schedule:
     commands = {draw.upgrade: 0.25, draw.pause: 0.1, draw.move: 0.1}
     faults += [command() for command, share in commands.items() if rng.random() < share]
     return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
+
+
+def _with_hung_disks(seed: int, servers: int | None) -> Schedule:
+    """Return a schedule in which disks hang, briefly or for long, from just before other faults."""
+    rng = random.Random(seed)
+    kind = rng.choice((0, 0, CONSENSUS, RESTARTS, SERVICES, SILENCE))
+    schedule = generate(kind + seed % CHANGING, servers)
+    ids = list(schedule.config["servers"])
+    faults = list(schedule.faults)
+    duration = schedule.duration
+    for _ in range(rng.randint(1, 3)):
+        hosts = rng.sample(ids, rng.randint(1, len(ids)))
+        begin = max(0.0, _begin(rng.choice(schedule.faults)) - rng.uniform(0, NEAR))
+        end = round(begin + rng.uniform(0.1, rng.choice((1, 6, 20))), 3)
+        faults.append(f"hang-disk {','.join(hosts)}@{begin:.3f}-{end}")
+        duration = max(duration, end)
+    return replace(schedule, seed=seed, duration=duration, faults=tuple(sorted(faults, key=_begin)))
 
 
 def _delayed(schedule: Schedule, seconds: float) -> Schedule:

@@ -1,0 +1,44 @@
+"""Threads for writes that normally take less than a millisecond, but may hang."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred, execute
+
+from flip.process import realtime
+
+BRIEF = 0.005  # seconds for which the reactor waits for a write
+THREADS = 2  # one for the state database, and one for its stale mark
+
+T = TypeVar("T")
+
+
+class WriteThreads:
+    """Runs writes apart from the reactor's pool, in which slow lookups can occupy every thread.
+
+    The reactor waits briefly for each. A failover would be slower if the two competed for the
+    interpreter lock.
+    """
+
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+        self._pool = ThreadPoolExecutor(THREADS)
+
+    def run(self, write: Callable[[], T]) -> Deferred[T]:
+        """Call a function; the result has already fired if that took less than `BRIEF`."""
+        if not self._reactor.running:  # a failed start would never receive a later result
+            return execute(write)
+        future = self._pool.submit(_at_main_priority, write)
+        if wait([future], BRIEF).done:
+            return execute(future.result)
+        ended: Deferred[None] = Deferred()
+        future.add_done_callback(lambda _: self._reactor.callFromThread(ended.callback, None))
+        return ended.addCallback(lambda _: future.result())
+
+
+def _at_main_priority(write: Callable[[], T]) -> T:
+    realtime.follow_main_thread()
+    return write()
