@@ -149,6 +149,10 @@ class Echo:
                 message.control_length = _CONTROL
         # The kernel overwrites the lengths in each header; this copy restores them.
         self._fresh = bytes(self._received)
+        # An answer that names its interface needs no route, unlike that of a real service.
+        words = memoryview(self._controls).cast("B").cast("I")
+        self._interfaces = words[socket.CMSG_LEN(0) // words.itemsize :: _CONTROL // words.itemsize]
+        self._unspecified = memoryview(bytes(BATCH * words.itemsize)).cast("I")
 
     def answer(self) -> None:
         """Answer all pending probes."""
@@ -157,6 +161,7 @@ class Echo:
             count = _call(_libc.recvmmsg, self._descriptor, self._received, 0, BATCH)
             if count:
                 ctypes.memmove(self._received, self._fresh, count * sizeof(_Message))
+                self._interfaces[:count] = self._unspecified[:count]
             begin = 0
             while begin < count:  # sending from an address that was just removed fails
                 sent = _call(_libc.sendmmsg, self._descriptor, self._sent, begin, count)

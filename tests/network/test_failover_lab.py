@@ -83,6 +83,14 @@ class LabTests(TestCase):
         assert_that([one for one in silences[lab.addresses[0]] if one[1] is None], empty())
         assert_that(silences[lab.addresses[0]], has_length(greater_than(0)))
 
+    def test_node_without_a_route_to_the_client_does_not_answer(self) -> None:
+        with Lab(Static, Path(self.mktemp()), 1, 1) as lab:
+            lab.start()
+            lab.network.nodes[0].run("ip", "route", "flush", "dev", INTERFACE)
+            deadline = time.monotonic() + BUSY
+            while lab.await_stable(0, 0.5, quiet=0.1):
+                assert_that(time.monotonic(), less_than(deadline))
+
     def test_dead_prober_is_an_error_instead_of_a_hang(self) -> None:
         with Lab(Static, Path(self.mktemp()), 1, 1) as lab:
             lab.start()
