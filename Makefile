@@ -23,7 +23,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slow-suite lan-suite
-.PHONY: schedules fuzz quiet models lint types format bench failover clean
+.PHONY: schedules fuzz quiet models lint types format bench failover partial-failures clean
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -123,6 +123,9 @@ bench: $(STAMP)  ## check every performance target, and print tables
 
 failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install keepalived serf ...)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover --parallel $(PARALLEL)
+
+partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 7 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
 
 clean:           ## remove all generated files
 	rm -rf $(VENV) build dist *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache

@@ -17,7 +17,8 @@ from types import TracebackType
 from typing import Any, NamedTuple
 
 from benchmarks.failover.measures import Event, Holders, Silence
-from benchmarks.failover.network import Network, addresses
+from benchmarks.failover.network import Network
+from benchmarks.failover.prober import PERIOD
 from benchmarks.failover.programs import Program
 from tests.network.namespaces import Host, Lan
 
@@ -52,6 +53,8 @@ class Lab:
     :param nodes: the number of servers.
     :param sample: the number of addresses that are probed at every tick.
     :param slower: the number of ticks between probes of the other addresses.
+    :param period: the seconds between ticks.
+    :param network: builds the network on the lab's hosts.
     """
 
     def __init__(
@@ -63,10 +66,12 @@ class Lab:
         *,
         sample: int = 50,
         slower: int = 1,
+        period: float = PERIOD,
+        network: Callable[[Lan], Network] = Network,
     ) -> None:
-        self.addresses = addresses(count)
         self._lan = Lan(nodes + 1, alone=False)
-        self.network = Network(self._lan)
+        self.network = network(self._lan)
+        self.addresses = self.network.vips(count)
         self.program = program(self.network, self.addresses, directory)
         self.events: list[Event] = []
         self.died: dict[int, float] = {}
@@ -74,7 +79,7 @@ class Lab:
         self._lock = threading.Lock()
         self._silent = count
         self._report: dict[str, Any] = {}
-        self._probing = [str(sample), str(slower)]
+        self._probing = [str(sample), str(slower), str(period)]
         self._instruments: set[int] = set()
         self._prober: subprocess.Popen[str]
         self._listener = threading.Thread(target=self._listen, daemon=True)
@@ -86,7 +91,7 @@ class Lab:
             self.program.directory.mkdir(parents=True, exist_ok=True)
             self.program.configure()
             for node, host in enumerate(self.network.nodes):
-                responder = self._instrument(host, "responder", str(node + 1))
+                responder = self.instrument(host, "responder", str(node + 1))
                 threading.Thread(target=self._watch, args=(node, responder), daemon=True).start()
         except BaseException:
             self._lan.close()
@@ -109,7 +114,7 @@ class Lab:
         """
         for node in range(len(self.network.nodes) if nodes is None else nodes):
             self.program.start(node)
-        self._prober = self._instrument(self.network.client, "prober", *self._probing)
+        self._prober = self.instrument(self.network.client, "prober", *self._probing)
         assert self._prober.stdin is not None
         self._prober.stdin.write("\n".join([*self.addresses, "", ""]))
         self._prober.stdin.flush()
@@ -195,14 +200,18 @@ class Lab:
         _signal(self.processes(node), number)
 
     def crash(self, node: int) -> None:
-        """Simulate a power failure on a node."""
+        """Simulate a power failure on a node, and wait until its daemon has exited."""
+        self.power_off(node)
+        self.program.ended(node)
+
+    def power_off(self, node: int) -> None:
+        """Unplug a node and kill its program, which cannot exit while it waits for a disk."""
         pids = self.processes(node)
         with self._lock:
             self.died[node] = time.monotonic()
             self._holders.dead.add(node)
         self.network.plug(self.network.nodes[node], False)
         _kill(pids)
-        self.program.ended(node)
 
     def boot(self, node: int) -> None:
         """Simulate a boot: bring the network up, then start the program."""
@@ -245,7 +254,8 @@ class Lab:
         )
         return [pid for pid in map(int, listed.stdout.split()) if pid not in self._instruments]
 
-    def _instrument(self, host: Host, module: str, *words: str) -> subprocess.Popen[str]:
+    def instrument(self, host: Host, module: str, *words: str) -> subprocess.Popen[str]:
+        """Run a module of this package on a host, with pipes for its input and output."""
         process = host.popen(
             sys.executable, "-m", f"benchmarks.failover.{module}", *words,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
@@ -258,7 +268,7 @@ class Lab:
         assert responder.stdout is not None
         for line in responder.stdout:
             at, sign, address = line.split()
-            if address.startswith("10.78."):
+            if self.network.is_vip(address):
                 event = Event(float(at), node, address, sign == "+")
                 with self._lock:
                     self.events.append(event)

@@ -30,6 +30,14 @@ class Network:
         self._links: subprocess.Popen[str] | None = None
         *self.nodes, self.client = lan.hosts
 
+    def vips(self, count: int) -> list[str]:
+        """Return the addresses that the program is to serve."""
+        return addresses(count)
+
+    def is_vip(self, address: str) -> bool:
+        """Return whether an address is a VIP, rather than a host's own."""
+        return address.startswith("10.78.")
+
     def prepare(self) -> None:
         """Set up the switch's counters and fault chain, and the client's route to the VIPs."""
         # A long-running process, so that the time of a crash is known to a millisecond.
@@ -63,9 +71,12 @@ class Network:
 
     def plug(self, node: Host, plugged: bool) -> None:
         """Connect or disconnect a node's cable, which sets its link up or down."""
+        self._set_port(node.port, plugged)
+
+    def _set_port(self, port: str, plugged: bool) -> None:
         assert self._links is not None
         assert self._links.stdin is not None
-        self._links.stdin.write(f"link set dev {node.port} {'up' if plugged else 'down'}\n")
+        self._links.stdin.write(f"link set dev {port} {'up' if plugged else 'down'}\n")
         self._links.stdin.flush()
 
     def drop(self, sources: Iterable[Host], targets: Iterable[Host], percent: int = 100) -> None:
@@ -82,13 +93,17 @@ class Network:
 
     def traffic(self) -> list[tuple[int, int]]:
         """Return the IPv4 packets and octets that each node has sent, excluding probes."""
+        counters = self.counters()
+        return [counters[node.port] for node in self.nodes]
+
+    def counters(self) -> dict[str, tuple[int, int]]:
+        """Return the packets and octets of the switch's counters, by name."""
         text = self._switch("nft", "-j", "list", "counters").stdout
-        found = {
+        return {
             entry["counter"]["name"]: (entry["counter"]["packets"], entry["counter"]["bytes"])
             for entry in json.loads(text)["nftables"]
             if "counter" in entry
         }
-        return [found[node.port] for node in self.nodes]
 
     def forget(self, node: Host) -> None:
         """Remove all VIPs from a node, as a reboot does."""

@@ -1,8 +1,8 @@
 """Runs in the client's namespace: probes every address continuously and records silences.
 
-An evenly spaced sample of the addresses is probed every `PERIOD`, and the others in rotation. The
-arguments are the sample size and the length of the rotation. A probe counts as answered if the
-answer arrives within `TIMEOUT`.
+An evenly spaced sample of the addresses is probed at every tick, and the others in rotation. The
+arguments are the sample size, the length of the rotation, and the seconds between ticks. A probe
+counts as answered if the answer arrives within `TIMEOUT`.
 
 Standard input has one address per line, then an empty line; closing it ends the measurement. Every
 `REPORT` seconds, standard output gets the number of silent addresses. The last line is JSON: the
@@ -86,14 +86,15 @@ class Record:
     """The answering node for each address and tick, as one byte.
 
     :param ticks: the capacity.
+    :param period: the seconds between ticks.
     """
 
-    def __init__(self, schedule: Schedule, ticks: int) -> None:
+    def __init__(self, schedule: Schedule, ticks: int, period: float = PERIOD) -> None:
         self._schedule = schedule
         self._row = {socket.inet_aton(address): n for n, address in enumerate(schedule.order)}
         self._answers = [bytearray(ticks) for _ in schedule.order]
         self._heard = [0] * len(schedule.order)
-        self._late = round(TIMEOUT / PERIOD)
+        self._late = round(TIMEOUT / period)
 
     def add(self, address: bytes, asked: int, node: int, now: int) -> None:
         """Record a node's answer to the probe of tick `asked`, received at tick `now`."""
@@ -116,11 +117,12 @@ class Record:
 
 def main() -> None:
     """Measure until standard input ends."""
-    sample, slower = (int(word) for word in sys.argv[1:])
+    sample, slower = (int(word) for word in sys.argv[1:3])
+    period = float(sys.argv[3])
     addresses = [line.strip() for line in iter(sys.stdin.readline, "\n")]
     schedule = Schedule(addresses, sample, slower)
-    ticks = round(LENGTH / PERIOD)
-    record = Record(schedule, ticks)
+    ticks = round(LENGTH / period)
+    record = Record(schedule, ticks, period)
     client = udp()
     probes, answers = Probes(client.fileno(), schedule.order), Answers(client.fileno())
     enter_realtime()
@@ -128,7 +130,7 @@ def main() -> None:
     begun = report = time.monotonic()
     while len(times) < ticks:
         now = len(times)
-        wait = max(0.0, begun + now * PERIOD - time.monotonic())
+        wait = max(0.0, begun + now * period - time.monotonic())
         ready, _, _ = select.select([sys.stdin], [], [], wait)
         for address, asked, node in answers.receive():
             record.add(address, asked, node, now)
@@ -139,9 +141,9 @@ def main() -> None:
             probes.send(now, begin, end)
         if times[-1] >= report + REPORT:
             report = times[-1]
-            print(record.silent(now - max(round(REPORT / PERIOD), 2 * slower)), flush=True)
+            print(record.silent(now - max(round(REPORT / period), 2 * slower)), flush=True)
     final = [at for at in times if at <= times[-1] - TIMEOUT]  # later ones may still be answered
-    late = [(a, b) for a, b in itertools.pairwise(times) if b - a > 2 * PERIOD]
+    late = [(a, b) for a, b in itertools.pairwise(times) if b - a > 2 * period]
     print(json.dumps({"silences": record.silences(final), "late": late}), flush=True)
 
 

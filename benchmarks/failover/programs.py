@@ -22,6 +22,8 @@ APT = {
     "arping": "iputils-arping",
     "flock": "util-linux",
     "tcpdump": "tcpdump",
+    "fsfreeze": "util-linux",
+    "mkfs.ext4": "e2fsprogs",
 }
 
 
@@ -37,6 +39,7 @@ class Program(ABC):
     :param directory: the location of its files and logs.
     :ivar needs: the required tools.
     :ivar one_owner: whether the first node owns all addresses, instead of an even share.
+    :ivar outputs: by node, a named pipe that receives the daemon's output instead of its log.
     """
 
     needs: tuple[str, ...] = ()
@@ -46,6 +49,7 @@ class Program(ABC):
         self.network = network
         self.addresses = addresses
         self.directory = directory
+        self.outputs: dict[int, Path] = {}
         self._running: dict[int, subprocess.Popen[bytes]] = {}
 
     @abstractmethod
@@ -58,7 +62,7 @@ class Program(ABC):
 
     def start(self, node: int) -> None:
         """Start the daemon of a node, counted from 0."""
-        with (self.directory / f"node{node + 1}.log").open("ab") as log:
+        with self.outputs.get(node, self.log(node)).open("ab") as log:
             self._running[node] = self.host(node).popen(
                 *self.command(node), stdout=log, stderr=subprocess.STDOUT
             )
@@ -75,6 +79,10 @@ class Program(ABC):
         """Wait for a daemon that was stopped or killed to exit."""
         self._running.pop(node).wait(STOP_LIMIT)
 
+    def log(self, node: int) -> Path:
+        """Return the path of a daemon's log."""
+        return self.directory / f"{self.name(node)}.log"
+
     def pid(self, node: int) -> int:
         """Return the PID of a daemon."""
         return self._running[node].pid
@@ -83,7 +91,7 @@ class Program(ABC):
         """Describe a daemon that exited unexpectedly, with its last log line; None if all run."""
         for node, process in self._running.items():
             if process.poll() is not None:
-                log = (self.directory / f"node{node + 1}.log").read_text(errors="replace")
+                log = self.log(node).read_text(errors="replace")
                 last_line = (log.strip().splitlines() or ["nothing"])[-1]
                 return f"{self.name(node)} exited with {process.returncode}: {last_line}"
         return None

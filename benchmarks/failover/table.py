@@ -107,7 +107,7 @@ def lines(results: Sequence[Result]) -> list[str]:
         rows = [["fault", "", *(PROGRAMS[name].title for name in programs)]]
         rows += _faults(chosen, programs)
         rows += _costs(chosen, programs)
-        text += [*_markdown(rows), ""]
+        text += [*markdown(rows), ""]
     return text
 
 
@@ -162,7 +162,8 @@ def _outcomes(results: Iterable[Result], program: str, fault: str) -> list[Outco
     return [one for trial, one in results if (trial.program, trial.fault) == (program, fault)]
 
 
-def _markdown(rows: Sequence[Sequence[str]]) -> list[str]:
+def markdown(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return the lines of a table whose first row is the heading."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     text = [
         "| " + " | ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)) + " |"

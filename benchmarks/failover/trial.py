@@ -14,7 +14,8 @@ import shutil
 import sys
 import tempfile
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import fmean
@@ -171,19 +172,26 @@ def _synchronise(word: str = "") -> None:
         raise EOFError("the grid has ended")
 
 
+@contextmanager
+def lab_directory(kept: Path | None) -> Iterator[Path]:
+    """Provide a temporary directory, in memory if possible, and finally copy it to `kept`."""
+    memory = MEMORY if os.access(MEMORY, os.W_OK) else None
+    with tempfile.TemporaryDirectory(prefix="flip-lab-", dir=memory) as directory:
+        try:
+            yield Path(directory)
+        finally:
+            if kept:
+                special = shutil.ignore_patterns("*.sock", "*.pipe", "*.image")
+                shutil.copytree(directory, kept, ignore=special, dirs_exist_ok=True)
+
+
 def main() -> None:
     """Run the trial in the first argument; the second is the directory for its logs."""
     install_signal_handlers()
     trial, kept = Trial(**json.loads(sys.argv[1])), sys.argv[2]
-    memory = MEMORY if os.access(MEMORY, os.W_OK) else None
-    with tempfile.TemporaryDirectory(prefix="flip-lab-", dir=memory) as directory:
-        try:
-            outcome = perform(trial, Path(directory))
-        finally:
-            if kept:
-                name = f"{trial.program}-{trial.fault}-{trial.addresses}-{trial.run}"
-                sockets = shutil.ignore_patterns("*.sock")
-                shutil.copytree(directory, Path(kept, name), ignore=sockets, dirs_exist_ok=True)
+    name = f"{trial.program}-{trial.fault}-{trial.addresses}-{trial.run}"
+    with lab_directory(Path(kept, name) if kept else None) as directory:
+        outcome = perform(trial, directory)
     print(json.dumps(asdict(outcome)), flush=True)
 
 
