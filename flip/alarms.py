@@ -118,6 +118,7 @@ class AlarmCode(enum.StrEnum):
         CRITICAL,
         "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
     )
+    ADDRESS_YIELDED = "address-yielded", WARNING, "Check both nodes' addresses and the gossip port"
     ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
     HOST_SETTING = "host-setting", WARNING, "Change the sysctl on this host"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"

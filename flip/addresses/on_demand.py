@@ -127,6 +127,8 @@ class OnDemandAddresses:
             events=self._events,
             alarm=self._alarm,
             configs=self._configs,
+            keys=membership.keys,
+            ask_witness=membership.ask_witness,
         )
         self.service.on_conflicts(self.conflicts_changed)
         self.service.resume(anchors, muted)

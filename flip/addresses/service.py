@@ -20,6 +20,7 @@ from flip.addresses.host import HostAddresses, set_address_alarm
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.links import LinkMonitor, SharedLeaseCheck
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
+from flip.addresses.owner_proofs import OwnerProofs
 from flip.addresses.peer_probes import PeerProbes
 from flip.addresses.provider import AddressDryRun
 from flip.addresses.repair import OrderRepair, Repair
@@ -27,6 +28,7 @@ from flip.addresses.routes import Routes
 from flip.addresses.unmanaged import UnmanagedAddressCheck
 from flip.addresses.view import ViewHolder
 from flip.addresses.virtual_macs import VirtualMacRefresh
+from flip.addresses.yielding import Yielding
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config, System
 from flip.guard.interface import Point
@@ -58,6 +60,8 @@ class AddressService:
         during a stall, and of data points that must not be acquired yet.
     :param protocol: carries the peer probes.
     :param configs: the JSON configs of the data points that the previous run held.
+    :param keys: returns the cluster keys; without any, R12 does not apply.
+    :param ask_witness: see `flip.membership.service.Membership.ask_witness`.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
 
@@ -74,6 +78,8 @@ class AddressService:
         events: ConditionLog,
         alarm: ReportAlarm,
         configs: Iterable[str] = (),
+        keys: Callable[[], Sequence[bytes]] = tuple,
+        ask_witness: Callable[[float], bool] = lambda since: True,
     ) -> None:
         kernel, systems, managed = host.kernel, host.systems, host.managed
         eligibility, recovered = reconciler.eligibility, reconciler.retry_if_here
@@ -119,6 +125,21 @@ class AddressService:
         self._conflicts = ConflictDetector(
             clock, gate, roster, systems, wanted=wanted, held=held, events=events
         )
+        proofs = OwnerProofs(
+            clock, kernel, rng, view, managed, reconciler, keys=keys, announce=announcer.announce
+        )
+        self._yielding = Yielding(
+            clock,
+            rng,
+            view,
+            roster,
+            reconciler.cluster_view,
+            proofs=proofs,
+            conflicts=self._conflicts,
+            wanted=wanted,
+            ask_witness=ask_witness,
+            events=events,
+        )
         self._probes = PeerProbes(
             clock,
             kernel,
@@ -150,6 +171,7 @@ class AddressService:
         self._host.observe(self)
         self._probes.start()
         self._conflicts.on_duplicates(self._duplicates.report)
+        self._yielding.start()
         for part in (self._lease_wait, self._conflicts):
             self._roster.subscribe(part.learn)
             view.add_obstacle(part.obstacle, part.concerns)
@@ -173,6 +195,7 @@ class AddressService:
         self._switch_interfaces()
         self._lease_wait.switch(config, systems)
         self._conflicts.switch(systems)
+        self._yielding.switch()
         self._watch_vips()
         self._probes.prune()
 
@@ -203,6 +226,7 @@ class AddressService:
         """Return the parts whose state survives a restart; they resume after `start`."""
         return {
             "conflicts": self._conflicts,
+            "yielding": self._yielding,
             "lease wait": self._lease_wait,
             "links": self._links,
             "interface detection": self._detection,
@@ -224,6 +248,7 @@ class AddressService:
         self._shared_lease.stop()
         self._lease_wait.stop()
         self._conflicts.stop()
+        self._yielding.stop()
         self._duplicates.stop()
         self._probes.stop()
         self._reminders.stop()
@@ -382,7 +407,8 @@ class _WantedPoints(NamedTuple):
         return self.reconciler.systems[system].placement.inherited(member)
 
     def pending(self, system: str, datum: str) -> bool:
-        return self.reconciler.systems[system].pending(datum)
+        yielded = (system, datum) in self.reconciler.cluster_view.yielded
+        return not yielded and self.reconciler.systems[system].pending(datum)
 
     def configured(self, system: str, datum: str) -> tuple[tuple[str, ...], str]:
         members, config = self.reconciler.systems[system].configured(datum)

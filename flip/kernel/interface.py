@@ -319,6 +319,18 @@ class Kernel(Protocol):
         :param heard: called with the interface, the sender's MAC and the packed target IP.
         """
 
+    def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
+        """Send 18 bytes in a request for an address or, if `claim` is true, in its announcement.
+
+        Do nothing if the link cannot be probed. Fail with `AddressError` if sending fails.
+        """
+
+    def hear_tokens(self, heard: Callable[[str, str, bytes], None] | None) -> None:
+        """Report what neighbours send with `send_token`; None ends that.
+
+        :param heard: called with the interface, the IP and the token.
+        """
+
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         """Keep the kernel from using addresses in ARP and neighbour discovery, until `stop`.
 

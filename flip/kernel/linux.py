@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address
 from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, succeed
 
 from flip.advice import sysctl_name
 from flip.errors import AddressError
@@ -17,6 +17,7 @@ from flip.kernel.addressing.plans import misplaced
 from flip.kernel.addressing.scope import answers_for_host, is_promoting, sysctl
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import ChangeNotifier, KernelWatch
+from flip.kernel.arp_ndp import tokens
 from flip.kernel.arp_ndp.announcement import Gateways, announcement
 from flip.kernel.arp_ndp.frames import reverse_request
 from flip.kernel.arp_ndp.muting import Muting, close_prolonged
@@ -46,6 +47,7 @@ from flip.kernel.interface import (
 from flip.kernel.macvlan.deletion import MacvlanDeleter
 from flip.kernel.macvlan.devices import Macvlans, SettingsWatch
 from flip.kernel.netlink.exchange import KernelRequests
+from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.sockets import HostSockets, Sockets, socket_error
 from flip.timers import Timers
@@ -202,6 +204,27 @@ class LinuxKernel:
             raise
         sent.callback(None)
         return await answered
+
+    def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
+        """Send a token in a request for an address, or in its announcement."""
+        link = self._table.links.get(address.interface)
+        if link is None or not (link.up and can_probe(link)):
+            return succeed(None)
+        ip = pack(address.ip)
+        if address.version == 4:
+            frame = tokens.arp_frame(link.mac, ip, token, claim=claim)
+        else:
+            source = tokens.link_local_source(link, self._table.addresses)
+            if claim:
+                _, router = self._gateways.of(link.name, 6, link)
+                frame = tokens.advertisement(link.mac, source, ip, token, router=router)
+            else:
+                frame = tokens.solicitation(link.mac, source, ip, token)
+        return Deferred.fromCoroutine(self._packets.send([(link.name, frame)]))
+
+    def hear_tokens(self, heard: Callable[[str, str, bytes], None] | None) -> None:
+        """Report the neighbours' tokens, or stop doing so."""
+        self._probes.hear_tokens(heard)
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         """Keep the kernel from using addresses in ARP and neighbour discovery."""

@@ -12,6 +12,7 @@ from typing import Any, Protocol
 
 from flip.errors import AddressError
 from flip.kernel.arp_ndp import frames
+from flip.kernel.arp_ndp.tokens import ARP_END, MAGIC
 from flip.kernel.interface import PROTOCOL
 from flip.kernel.netlink.route_messages import DELETE_RULE, NEW_RULE
 from flip.kernel.netlink.rtnetlink import REPEATED
@@ -178,7 +179,12 @@ def socket_error(failure: str, error: OSError) -> AddressError:
 
 
 def listen_to_arp(
-    sock: Sock, listening: bool, ranges: Sequence[tuple[int, int]] = (), *, probes: bool = False
+    sock: Sock,
+    listening: bool,
+    ranges: Sequence[tuple[int, int]] = (),
+    *,
+    probes: bool = False,
+    tokens: bool = False,
 ) -> None:
     """Filter a socket to receive ARP with a non-zero sender address, or only some of it.
 
@@ -187,10 +193,15 @@ def listen_to_arp(
     :param ranges: while not `listening`, receive only broadcasts whose sender or target is in one
         of these inclusive ranges of IPv4 addresses.
     :param probes: receive all ARP, even without a sender address.
+    :param tokens: also receive the probes that carry a token.
     """
     sender, target = 14 + 14, 14 + 24  # offsets of the IPv4 addresses, with the Ethernet header
     accept, drop = (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)
     not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, 1, 0), drop]
+    if tokens:
+        # A load beyond the end of a frame drops it, which is right for any other probe.
+        with_token = [(LOAD, 0, 0, ARP_END), (EQUAL, 0, 1, int.from_bytes(MAGIC, "big")), accept]
+        not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, len(with_token) + 1, 0), *with_token, drop]
     if probes:
         attach_filter(sock, [accept])
         return

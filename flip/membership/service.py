@@ -345,6 +345,17 @@ class Membership(Service):
         if self.witness is not None and self.running:
             self.witness.start()
 
+    def keys(self) -> Sequence[bytes]:
+        """Return the accepted cluster keys; the first is in use."""
+        return self._seal.keys
+
+    def ask_witness(self, since: float) -> bool:
+        """Return whether a witness has answered a ping sent since `since`; if not, ping again."""
+        reached = self._reaches(since)
+        if not reached and self.witness is not None and not self.witness.missing:
+            self.witness.ask()
+        return reached
+
     def _witnessed(self, since: float) -> bool:
         usable = self.config.witness_counts and not self.refusals.blocks_witness
         return usable and self._reaches(since)

@@ -9,6 +9,7 @@ from flip.alarms import Alarm, AlarmCode
 from flip.log import few
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import KeptStatus
+from flip.reconciler.cluster_view import by_system
 
 if TYPE_CHECKING:
     from flip.addresses.gate import AnnouncementGate
@@ -38,10 +39,22 @@ def muted(node: NodeParts) -> list[str]:
     return sorted({ip for gate in _gates(node) for ip in gate.muted})
 
 
+def yielded(node: NodeParts) -> dict[str, list[str]]:
+    """Return, by system, the data points that the peer serves although gossip fails (R12)."""
+    return by_system(sorted(node.reconciler.cluster_view.yielded))
+
+
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms for VIPs that answer although they should not, and the reverse."""
     if message := next(filter(None, (gate.problem for gate in _gates(node))), None):
         yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
+    for name, data in yielded(node).items():
+        # A count would change the message, and log it again, for each of a thousand addresses.
+        text = (
+            f"{name}: gossip with {few(node.membership.roster.others)} fails, but that node is"
+            f" running and keeps {data[0]}{' and others' if data[1:] else ''}"
+        )
+        yield Alarm(AlarmCode.ADDRESS_YIELDED, text, name, name)
     for name, ips in node.addresses.unanswered().items() if node.addresses else ():
         text = (
             f"{name}: {node.config.id} holds {few(ips)}, but peers get no ARP or neighbour reply"

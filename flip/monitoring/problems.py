@@ -106,8 +106,9 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
         )
         for alarm in alarms
     ]
-    # A node that its peers ignore sees them as down, so that cause comes before its effects.
-    return sorted(found, key=lambda one: (-one.severity, one.code not in IGNORED_BY_PEERS))
+    # A node without gossip sees its peers as down, so that cause comes before its effects.
+    causes = {*IGNORED_BY_PEERS, AlarmCode.ADDRESS_YIELDED}
+    return sorted(found, key=lambda problem: (-problem.severity, problem.code not in causes))
 
 
 def severity(found: Sequence[NodeProblem]) -> Severity:

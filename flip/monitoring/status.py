@@ -126,7 +126,11 @@ def server_view(node: NodeParts, member: Member) -> ServerView:
     state = membership.roster.state(member.id)
     if not state.present:
         absence = "is stopped" if state is State.LEFT else "is down"
-        return ServerView(absence, confirmed=member.id in membership.roster.confirmed)
+        yielded = address_status.yielded(node)
+        proven = {name: dict.fromkeys(data, Phase.HELD) for name, data in yielded.items()}
+        return ServerView(
+            absence, claims=proven, confirmed=member.id in membership.roster.confirmed
+        )
     claims = member.claims
     if claims is None:
         # They cannot be read until a sync, for example just after either node's configuration

@@ -44,7 +44,7 @@ class ServerView(NamedTuple):
     """What is known about one configured server.
 
     :ivar absence: why it takes no part in a failover, such as "is down"; None if it does.
-    :ivar claims: by system and data point; none if it is down.
+    :ivar claims: by system and data point; if it is down, only those that it proves (R12).
     :ivar responds: False if its claims may have outlived it.
     :ivar confirmed: whether an operator confirmed that it is down.
     """

@@ -72,6 +72,8 @@ class ClusterView:
 
     :param reachable: by peer, whether it answered this node's last probe.
     :ivar version: increases with every change to a peer or to the configuration.
+    :ivar yielded: the data points that this node must leave to a peer without gossip (R12). An
+        obstacle must concern their systems.
     """
 
     def __init__(
@@ -85,6 +87,7 @@ class ClusterView:
         self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
         self.ranks = ConfigRanks(config, roster)
         self.version = 0
+        self.yielded: set[Point] = set()
         self._roster = roster
         self._reachable = reachable
         self._claimants: defaultdict[str, _Claimants] = defaultdict(lambda: defaultdict(dict))

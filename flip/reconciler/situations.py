@@ -152,7 +152,7 @@ class Situations:
             wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
             acting=self.acting or (rivals.served and self._yields(holding)),
             planning=cluster_view.ranks.planning(),
-            ending=self.ending or self.excluded,
+            ending=self.ending or self.excluded or (name, datum) in cluster_view.yielded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),
             served_elsewhere=rivals.served or self._superseded,

@@ -75,6 +75,7 @@ class StackClient:
         self._stack.unwatch(self)
         self._stack.muted = ()
         self._stack.requested = None
+        self._stack.token_heard = None
 
     def apply(
         self, changes: Sequence[AddAddress | RemoveAddress]
@@ -123,6 +124,16 @@ class StackClient:
                 self._enqueue(partial(heard, interface, mac, ip))
 
         self._stack.requested = heard and queue
+
+    def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
+        return succeed(None)
+
+    def hear_tokens(self, heard: Callable[[str, str, bytes], None] | None) -> None:
+        def queue(interface: str, ip: str, token: bytes) -> None:
+            if heard is not None:
+                self._enqueue(partial(heard, interface, ip, token))
+
+        self._stack.token_heard = heard and queue
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self._stack.muted = frozenset(entirely)  # a simulated kernel sends no requests
@@ -255,6 +266,19 @@ class SimulatedKernel(StackClient):
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
         return self._wait(address, replies(self._machine, address))
 
+    def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
+        link = self._stack.links.get(address.interface)
+        if link is None or not link.up or not link.announces:
+            return succeed(None)
+        if claim:
+            self._machine.announce(address)
+        world = self._machine.world
+        for machine in world.machines.values():
+            if machine is not self._machine:
+                arrive = partial(_receive_token, machine.stack, address, token)
+                world.network.send_frame(self._machine.address, machine.address, arrive)
+        return succeed(None)
+
     def _wait(self, address: Address, coming: Iterator[tuple[float, str]]) -> Deferred[str | None]:
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
@@ -351,6 +375,12 @@ def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
             mac = stack.mac_of(address.ip, name)
             if mac is not None and network.carries(machine.address, asker.address):
                 yield 2 * network.delay(), mac
+
+
+def _receive_token(stack: Stack, address: Address, token: bytes) -> None:
+    link = stack.links.get(address.interface)
+    if link is not None and link.up and stack.token_heard and address.ip not in stack.filtered:
+        stack.token_heard(address.interface, address.ip, token)
 
 
 def _unavailable(count: int) -> _Results:

@@ -119,6 +119,12 @@ class Network:
             and not (self.loss and self._rng.random() < self.loss)
         )
 
+    def send_frame(self, source: str, target: str, arrive: Callable[[], object]) -> None:
+        """Call `arrive` when an ARP or neighbour discovery frame arrives, unless it is lost."""
+        lost = self.loss and self._rng.random() < self.loss
+        if not lost and (self.arp_passes or self.passes(source, target)):
+            self.schedule(self.delay(), arrive)
+
     def delay(self) -> float:
         """Return a random one-way packet delay, in seconds."""
         return self.latency.draw(self._rng)

@@ -61,6 +61,7 @@ class Stack:
     :ivar prolonged: more such addresses, which outlast a run, by descriptor.
     :ivar filtered: the IPs for which a firewall drops ARP and neighbour discovery.
     :ivar requested: see `flip.kernel.interface.Kernel.hear_requests`.
+    :ivar token_heard: see `flip.kernel.interface.Kernel.hear_tokens`.
     :ivar lapsing: called with an expired address just before it is removed.
     """
 
@@ -78,6 +79,7 @@ class Stack:
         self.prolonged: dict[int, frozenset[Address]] = {}
         self.filtered: set[str] = set()
         self.requested: Callable[[str, bytes, bytes], None] | None = None
+        self.token_heard: Callable[[str, str, bytes], None] | None = None
         self._descriptors = 0
         self._agenda = agenda
         self._clock = clock

@@ -182,6 +182,11 @@ class Seal:
             len(self._headers[OLDEST_VERSION, Transport.UDP]) + _BOOT_AND_COUNTER.size + TAG_SIZE
         )
 
+    @property
+    def keys(self) -> Sequence[bytes]:
+        """The accepted keys; the first encrypts."""
+        return self._keys
+
     def switch(
         self, keys: Sequence[bytes], members: Collection[str], guests: Collection[str] = ()
     ) -> None:

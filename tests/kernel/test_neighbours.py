@@ -275,6 +275,24 @@ class ProbeTests(NeighboursTestCase):
         self.assertNoResult(answered)
         return answered
 
+    def test_token_is_read_only_from_the_frames_that_carry_one(self) -> None:
+        heard = []
+        token = bytes(range(18))
+        self.kernel.hear_tokens(lambda *found: heard.append(found))
+        self.kernel.announce([ADDRESS, ADDRESS6])
+        for address in (ADDRESS, ADDRESS6):
+            for claim in (False, True):
+                self.kernel.send_token(address, token, claim=claim)
+        self.harness.advance()
+        for _, frame in self.sent():
+            if int.from_bytes(frame[12:14], "big") == frames.ETHERTYPE_ARP:
+                self.hear_arp(frame + bytes(18))
+            else:
+                self.assertNotEqual(frame[22:38], bytes(16), "the reply would go to all nodes")
+                self.hear_nd(frame[54:])
+        ips = [ADDRESS.ip, ADDRESS.ip, ADDRESS6.ip, ADDRESS6.ip]
+        assert_that(heard, equal_to([("eth0", ip, token) for ip in ips]))
+
     def test_ipv4_probe_has_no_sender_address(self) -> None:
         """Such a request does not change any neighbour's cache."""
         self.pending_probe()

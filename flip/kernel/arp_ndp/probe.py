@@ -16,7 +16,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 
-from flip.kernel.arp_ndp import frames
+from flip.kernel.arp_ndp import frames, tokens
 from flip.kernel.arp_ndp.announcement import Frame
 from flip.kernel.interface import Address, Link, is_macvlan, parent_of
 from flip.kernel.netlink.rtnetlink import format_ip, pack
@@ -107,6 +107,7 @@ class PendingProbes:
     :ivar ranges: the watched IPv4 addresses; see `covering`.
     :ivar watches_ipv6: whether any IPv6 address is watched.
     :ivar requested: see `hear_requests`.
+    :ivar token_heard: see `hear_tokens`.
     """
 
     def __init__(self, reactor: Any, links: Mapping[str, Link], limit: float) -> None:
@@ -122,6 +123,7 @@ class PendingProbes:
         self.ranges: list[tuple[int, int]] = []
         self.watches_ipv6 = False
         self.requested: Callable[[str, bytes, bytes], None] | None = None
+        self.token_heard: Callable[[str, str, bytes], None] | None = None
         self._heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None
 
     def watch(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
@@ -133,6 +135,11 @@ class PendingProbes:
     def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
         """Implement `flip.kernel.interface.Kernel.hear_requests`."""
         self.requested = heard
+        self._listen(bool(self._waiting))
+
+    def hear_tokens(self, heard: Callable[[str, str, bytes], None] | None) -> None:
+        """Implement `flip.kernel.interface.Kernel.hear_tokens`."""
+        self.token_heard = heard
         self._listen(bool(self._waiting))
 
     def overhear(self, interface: str, ip: bytes, *, claimed: bool) -> None:
@@ -254,12 +261,13 @@ class ArpReader(_ReplyReader):
     """Reads all ARP frames while a probe is pending, and otherwise those of watched addresses."""
 
     def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
-        asked.listen.append(
-            lambda listening: listen_to_arp(
-                sock, listening, asked.ranges, probes=asked.requested is not None
-            )
-        )
-        listen_to_arp(sock, False, asked.ranges)
+        def listen(listening: bool) -> None:
+            probes = asked.requested is not None
+            with_tokens = asked.token_heard is not None
+            listen_to_arp(sock, listening, asked.ranges, probes=probes, tokens=with_tokens)
+
+        asked.listen.append(listen)
+        listen(False)
         super().__init__(reactor, sock, asked)
 
     def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
@@ -275,6 +283,8 @@ class ArpReader(_ReplyReader):
                 self._asked.overhear(sender[0], target, claimed=False)
         if self._asked.requested and broadcast and operation == frames.REQUEST:
             self._asked.requested(sender[0], mac, target)
+        if self._asked.token_heard and (token := tokens.in_arp(data)):
+            self._asked.token_heard(sender[0], format_ip(socket.AF_INET, target), token)
 
 
 class AdvertisementReader(_ReplyReader):
@@ -284,12 +294,14 @@ class AdvertisementReader(_ReplyReader):
         self, reactor: Any, sock: Sock, asked: PendingProbes, names: Callable[[int], str | None]
     ) -> None:
         self._names = names
-        asked.listen.append(
-            lambda listening: listen_to_advertisements(
-                sock, listening or asked.watches_ipv6, solicitations=asked.requested is not None
-            )
-        )
-        listen_to_advertisements(sock, asked.watches_ipv6)
+
+        def listen(listening: bool) -> None:
+            with_tokens = asked.watches_ipv6 and asked.token_heard is not None
+            requests = with_tokens or asked.requested is not None
+            listen_to_advertisements(sock, listening or asked.watches_ipv6, solicitations=requests)
+
+        asked.listen.append(listen)
+        listen(False)
         super().__init__(reactor, sock, asked)
 
     def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
@@ -304,3 +316,6 @@ class AdvertisementReader(_ReplyReader):
         request = read_solicitation(data)
         if request and self._asked.requested and place.startswith(frames.SOLICITED_NODE):
             self._asked.requested(name, *request)
+        if self._asked.token_heard and (token := tokens.in_discovery(data)):
+            target = ADVERTISEMENT.unpack_from(data)[4]
+            self._asked.token_heard(name, format_ip(socket.AF_INET6, target), token)

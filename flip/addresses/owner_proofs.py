@@ -1,0 +1,189 @@
+"""Challenges the peer of a witness pair on a VIP's link, and answers its challenges (R12).
+
+A reply to an ordinary probe can come from the kernel of a dead daemon, a switch or a hypervisor.
+A proof needs the cluster key and the challenge's nonce, so it comes from the running peer.
+
+Two nodes never accept each other's proofs. A node that sends one discards its own challenges, and
+a node that has accepted one sends none. Each proof would thus have to precede the other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import NamedTuple
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
+
+from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
+from flip.addresses.view import ViewHolder
+from flip.guard.interface import Point
+from flip.kernel.interface import Kernel
+from flip.log import Logger
+from flip.reconciler.reconciler import Reconciler
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState
+from flip.wire.proofs import (
+    HIGHEST_PENALTY,
+    LONGEST_TENURE,
+    NONCE_BITS,
+    OwnerRank,
+    ProofToken,
+    TokenKind,
+    sign,
+    verified,
+)
+
+_log = Logger()
+
+
+class _Challenge(NamedTuple):
+    point: Point
+    assignment: Assignment
+    sent: float
+
+
+class OwnerProofs:
+    """Exchanges challenges and proofs with the peer.
+
+    :param keys: returns the cluster keys; the first one signs.
+    :param announce: starts announcing data points.
+    :ivar peer: the other node, while `systems` is not empty.
+    :ivar systems: the names of the systems to which R12 applies.
+    :ivar proven: called with a data point that the peer serves, with at least this node's right.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        rng: Random,
+        view: ViewHolder,
+        managed: ManagedAddresses,
+        reconciler: Reconciler,
+        *,
+        keys: Callable[[], Sequence[bytes]],
+        announce: Callable[[Sequence[ManagedPoint]], None],
+    ) -> None:
+        self.peer = ""
+        self.systems: set[str] = set()
+        self.proven: Callable[[Point], None] = lambda point: None
+        self._clock = clock
+        self._kernel = kernel
+        self._rng = rng
+        self._view = view
+        self._managed = managed
+        self._reconciler = reconciler
+        self._keys = keys
+        self._announce = announce
+        self._challenges: dict[int, _Challenge] = {}  # by nonce
+        self._last_error: str | None = None
+
+    def switch(self) -> None:
+        """Apply the active configuration."""
+        view = self._view.current
+        config = view.config
+        was_listening = bool(self.systems)
+        self._challenges.clear()
+        self.systems = set()
+        peers = [id for id in config.servers if id != config.id]
+        if config.witness_counts and len(peers) == 1 and self._keys():
+            self.peer = peers[0]
+            for name in view.single_owner & config.systems.keys():
+                system = view.systems[name]
+                if system.addressing and system.addressing.kernel_lease and not system.role_check:
+                    self.systems.add(name)
+        if bool(self.systems) != was_listening:
+            self._kernel.hear_tokens(self._heard if self.systems else None)
+
+    def challenge(self, point: Point, assignment: Assignment) -> None:
+        """Ask the peer once to prove that it serves a data point."""
+        self._discard(self._has_expired)
+        nonce = self._rng.getrandbits(NONCE_BITS)
+        self._challenges[nonce] = _Challenge(point, assignment, self._clock.seconds())
+        self._send(assignment, ProofToken(TokenKind.CHALLENGE, self._rank(point), nonce))
+
+    def _heard(self, interface: str, ip: str, data: bytes) -> None:
+        self._discard(self._has_expired)
+        for nonce, challenge in self._challenges.items():
+            if challenge.assignment.addresses[0].ip != ip:
+                continue
+            token = self._read(data, interface, challenge.assignment)
+            if token and token.kind == TokenKind.PROOF and token.nonce == nonce:
+                del self._challenges[nonce]
+                self.proven(challenge.point)
+                return
+        for address in self._kernel.places(ip):
+            held = self._managed.owner(address)
+            if held is None or held.point[0] not in self.systems:
+                continue
+            token = self._read(data, interface, held.assignment)
+            if token and token.kind == TokenKind.CHALLENGE:
+                self._answer(held, token)
+
+    def _answer(self, held: ManagedPoint, token: ProofToken) -> None:
+        rank = self._rank(held.point)
+        if not self._serves(held) or token.rank.beats(rank):
+            return
+        self._discard(lambda challenge: challenge.point == held.point)
+        self._send(held.assignment, ProofToken(TokenKind.PROOF, rank, token.nonce))
+        if token.rank.tenure:
+            self._announce([held])  # the peer has drawn the clients, and is about to release (R6)
+
+    def _serves(self, held: ManagedPoint) -> bool:
+        name, datum = held.point
+        holding = self._reconciler.systems[name].holdings.get(datum)
+        if holding is None or holding.phase is not Phase.HELD or holding.missing or held.missing:
+            return False
+        if held.point in self._reconciler.cluster_view.yielded:
+            return False
+        is_valid = self._managed.is_valid(held.assignment.addresses[0], self._clock.seconds())
+        return is_valid and self._reconciler.readiness.check_quorum()
+
+    def _rank(self, point: Point) -> OwnerRank:
+        name, datum = point
+        state = self._reconciler.eligibility.state(name)
+        if state is EligibilityState.RETURNED:
+            state = EligibilityState.FIT  # a pending failback is no reason to move a VIP
+        penalty = self._reconciler.cluster_view.penalty(self._view.current.config.id, name)
+        holding = self._reconciler.systems[name].holdings.get(datum)
+        if holding is None or point not in self._managed:
+            tenure = 0
+        elif holding.taken is None:  # adopted from the previous run
+            tenure = LONGEST_TENURE
+        else:
+            tenure = 1 + int(1000 * (self._clock.seconds() - holding.taken))
+        return OwnerRank(state, min(penalty, HIGHEST_PENALTY), min(tenure, LONGEST_TENURE))
+
+    def _has_expired(self, challenge: _Challenge) -> bool:
+        return self._clock.seconds() - challenge.sent > self._view.current.config.ping_timeout
+
+    def _discard(self, is_void: Callable[[_Challenge], bool]) -> None:
+        for nonce, challenge in list(self._challenges.items()):
+            if is_void(challenge):
+                del self._challenges[nonce]
+
+    def _read(self, data: bytes, interface: str, assignment: Assignment) -> ProofToken | None:
+        if interface != assignment.addresses[0].interface:
+            return None
+        return verified(data, self._keys(), self.peer, _ips(assignment))
+
+    def _send(self, assignment: Assignment, token: ProofToken) -> None:
+        data = sign(token, self._keys()[0], self._view.current.config.id, _ips(assignment))
+        claim = token.kind == TokenKind.PROOF
+        self._kernel.send_token(assignment.addresses[0], data, claim=claim).addErrback(self._failed)
+
+    def _failed(self, failure: Failure) -> None:
+        error = failure.getErrorMessage()
+        if error != self._last_error:
+            self._last_error = error
+            _log.error(
+                "cannot send to {peer} on the link of a VIP, so both nodes may hold it: {error}",
+                peer=self.peer,
+                error=error,
+            )
+
+
+def _ips(assignment: Assignment) -> list[str]:
+    return [address.ip for address in assignment.addresses]

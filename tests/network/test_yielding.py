@@ -1,0 +1,49 @@
+"""A witness pair without gossip on a real LAN (R12), as a client experiences it."""
+
+from __future__ import annotations
+
+from tests.network.test_passive import ARBITER, NEW, OLD, VIPS, PassiveLan
+from tests.network.test_provider import AddressTestCase
+from tests.required import require
+from tests.waiting import LIMIT
+
+
+class PairLan(PassiveLan):
+    """Two nodes with an IPv4 and an IPv6 VIP; the client is their witness."""
+
+    def __init__(self):
+        # A single announcement leaves the owner as quiet as it otherwise is after a minute.
+        super().__init__(kernel_lease=5000, announce={"count": 1})
+        del self.servers[ARBITER]
+        self.configuration["witness"] = {"ping": [self.client.address]}
+
+    def boot(self):
+        self.client.pin_neighbours()
+        self.start(OLD, NEW)
+        self.wait(lambda: self.problems(NEW) == set(), LIMIT, "the pair is healthy")
+        self.await_on(OLD, set(VIPS), LIMIT)
+
+    def problems(self, id):
+        status = self.status(id)
+        return status and {problem["code"] for problem in status["troubles"]}
+
+    def await_client_at(self, id):
+        mac = self.hosts[id].mac()
+        self.wait(lambda: {*map(self.client.neighbour, VIPS)} == {mac}, LIMIT, f"{id} is used")
+
+
+class YieldingTests(AddressTestCase):
+    """The real frames and socket filters, for both IP versions."""
+
+    def test_standby_gives_way_until_the_owner_is_killed(self):
+        require("nft", "ping")
+        with PairLan() as pair:
+            for ip in VIPS:
+                pair.resolve(ip)
+            pair.block_gossip(NEW)
+            pair.wait(lambda: "address-yielded" in (pair.problems(NEW) or ()), LIMIT, "it yields")
+            pair.await_on(NEW, set(), LIMIT)
+            pair.await_client_at(OLD)
+            pair.kill(OLD)
+            pair.await_on(NEW, set(VIPS), LIMIT)
+            pair.await_client_at(NEW)
