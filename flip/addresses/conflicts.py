@@ -31,7 +31,9 @@ SUSPECTED = (State.PROBABLY_DOWN, State.DOWN)
 FRESH = 1.0  # seconds for which an unanswered probe permits an acquisition
 EXPIRED = -FRESH  # the time of a result that has served its acquisition, and permits no other
 WAIT_INTERVAL = 1.0  # seconds between probes while waiting for a conflict to clear
-SILENT_PROBES = 4  # in a row end that wait, because a probe or its reply can be lost
+SILENT_PROBES = 4  # in a row end a conflict, because a probe or its reply can be lost
+REPEATS = 2  # of a probe whose silence would permit an acquisition
+REPEAT_PAUSE = 0.05  # seconds; the repeats fit into the timeout of the probe, and so add no delay
 PROBE_DELAY = 3.0  # seconds between acquiring an address and probing it
 PAUSE, AT_ONCE = 0.2, 10  # seconds, and data points probed per pause
 HELD_INTERVAL = 3.0  # minimum seconds between probes of a held address that has a conflict
@@ -323,10 +325,26 @@ class ConflictDetector:
             _log.warn("{error}", error=error)
             return
         probe = self._probes[point] = _Probe(len(addresses), self._held.holds(point), attempt)
+        if self.concerns(point[0]) and not probe.held and point not in self.answered:
+            self._timers.start(REPEAT_PAUSE, self._repeat, point, probe, tuple(addresses), REPEATS)
         for address in addresses:
             self._kernel.probe(address).addErrback(self._refused).addCallback(
                 self._completed, point, address, probe
             )
+
+    def _repeat(
+        self, point: Point, probe: _Probe, addresses: tuple[Address, ...], left: int
+    ) -> None:
+        def replied(mac: str | None, address: Address) -> None:
+            if mac is not None:
+                probe.found = address, mac
+
+        if self._probes.get(point) is not probe:
+            return
+        for address in addresses:
+            self._kernel.probe(address).addErrback(self._refused).addCallback(replied, address)
+        if left > 1:
+            self._timers.start(REPEAT_PAUSE, self._repeat, point, probe, addresses, left - 1)
 
     def _refused(self, failure: Failure) -> None:
         _log.warn("cannot probe for address conflicts: {error}", error=failure.getErrorMessage())
@@ -344,7 +362,10 @@ class ConflictDetector:
             self._released(point)  # handed over, so the next owner may have replied
             return
         waits = not probe.held and point in self.answered and self.concerns(point[0])
-        if waits and probe.found is None and probe.attempt < SILENT_PROBES:
+        is_open = self._held.holds(point) and point in self._announced_at
+        if is_open and probe.found is None and probe.attempt == 1:
+            self._held.reclaim(point)  # if that host is gone, its clients must not wait
+        if (waits or is_open) and probe.found is None and probe.attempt < SILENT_PROBES:
             self._probe(point, probe.attempt + 1)
             return
         self._probed_at[point] = EXPIRED if probe.held else self._clock.seconds()
@@ -387,13 +408,13 @@ class ConflictDetector:
             self._wanted.mark(*point)
 
     def _end_conflict(self, point: Point) -> None:
-        """Win back the neighbours from a host that has answered or claimed, and is now silent."""
+        """Close a conflict, or win back the neighbours from a host that has only claimed."""
         was_open = self._announced_at.pop(point, None) is not None
         if was_open:
             self._cancel_timer(point)
             self._resolved.append(point)
             self._report_soon()
-        if (was_open or point in self._claimed) and self._held.holds(point):
+        elif point in self._claimed and self._held.holds(point):
             self._held.reclaim(point)
         self._claimed.discard(point)
 

@@ -242,7 +242,18 @@ class PassiveLink:
         self._unheard = checks
         if self.deaf != (checks >= DEAF):
             self.deaf = not self.deaf
+            self._report_deafness()
             self._changed()
+
+    def _report_deafness(self) -> None:
+        if self.deaf:
+            _log.warn(
+                "no neighbour answers on {interface} and this node has no quorum, so it cannot"
+                " detect another owner there, and announces nothing; check the link",
+                interface=self._interface,
+            )
+        else:
+            _log.info("a neighbour answers on {interface} again", interface=self._interface)
 
     def _count_misses(self, silent: Iterable[Address]) -> None:
         """End the contests whose other owner has been silent for long enough."""

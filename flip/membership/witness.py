@@ -16,9 +16,11 @@ from twisted.internet.interfaces import IReactorTime
 from flip.config import Config
 from flip.log import Logger
 from flip.membership.repeat import repeating
+from flip.timers import Timers
 
 NEVER = float("-inf")
 PAUSE = 0.02  # minimum seconds between rounds of pings, however often one is requested
+LOST_PINGS = 20  # in a row, after which one of several witnesses is reported
 
 _log = Logger()
 
@@ -60,6 +62,8 @@ class Witnesses:
         self._was_reached: bool | None = None  # None: not yet known
         self._started = NEVER
         self._requests: dict[tuple[str, int], float] = {}
+        self._missed: dict[str, int] = {}  # regular pings since the last reply, if there was one
+        self._timers = Timers(clock)
         self._loop = repeating(clock, self._round, "the witness check")
 
     @classmethod
@@ -81,6 +85,7 @@ class Witnesses:
         """Keep the replies of the addresses that an earlier configuration had too."""
         self.last = {one: former.last[one] for one in self.addresses if one in former.last}
         self._newest = max(self.last.values(), default=NEVER)
+        self._missed = {address: former._missed[address] for address in self.last}
 
     def answering(self) -> list[str]:
         """Return the addresses that answered a ping sent within the timeout."""
@@ -97,6 +102,7 @@ class Witnesses:
         """Stop pinging the witnesses."""
         if self._loop.running:
             self._loop.stop()
+            self._timers.clear()
             self._echo.stop()
 
     @property
@@ -136,13 +142,36 @@ class Witnesses:
             self._echo.ask(address, nonce)
 
     def _round(self) -> None:
+        now = self._clock.seconds()
+        self._count_misses()
         self.ask()
         self._update()
+        # With a timeout of two intervals, the next round would be too late to replace a lost ping.
+        halfway = self._interval / 2
+        if self.reached() and self._newest + self._timeout < now + self._interval + halfway:
+            self._timers.start(halfway, self._retry, now - PAUSE)
+
+    def _retry(self, since: float) -> None:
+        if not self.reached(since):
+            self.ask()
+
+    def _count_misses(self) -> None:
+        for address, missed in self._missed.items():
+            self._missed[address] = missed + 1
+            if missed == LOST_PINGS and not self.missing:
+                _log.warn(
+                    "witness {address} has stopped responding; check it, or remove it from"
+                    " 'witness'",
+                    address=address,
+                )
 
     def _answered(self, address: str, nonce: int) -> None:
         sent = self._requests.pop((address, nonce), None)
         if sent is None:
             return  # expired or unsolicited
+        if self._missed.get(address, 0) > LOST_PINGS and not self.missing:
+            _log.info("witness {address} is reachable", address=address)
+        self._missed[address] = 0
         self.last[address] = max(sent, self.last.get(address, sent))
         self._newest = max(sent, self._newest)
         self._update()

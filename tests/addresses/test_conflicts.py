@@ -182,7 +182,7 @@ class AcquiredTests(ConflictsCase):
         assert_that(self.reminded, equal_to(["10.0.0.3"] * 2))
         assert_that(self.cleared, empty())
         self.kernel.neighbours.clear()
-        self.clock.pump([0.5] * 8)  # shorter than the interval between re-announcements
+        self.clock.pump([0.1] * 50)  # shorter than the interval between re-announcements
         assert_that([len(self.reminded), self.conflicts.answered], equal_to([2, {}]))
         ((kind, text),) = self.cleared
         assert_that(kind, equal_to("address-conflict"))
@@ -197,6 +197,18 @@ class AcquiredTests(ConflictsCase):
         self.take("10.0.0.1")
         self.clock.pump([0.5] * 140)
         assert_that([len(self.notes), len(self.reminded)], equal_to([1, 2]))
+
+    def test_lost_probes_do_not_end_the_conflict_of_a_held_address(self) -> None:
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.take("10.0.0.1")
+        self.clock.pump([0.5] * 8)
+        self.kernel.neighbours.clear()
+        self.kernel.probed.clear()
+        for _ in range(100):
+            if len(self.kernel.probed) == SILENT_PROBES - 1:
+                self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+            self.clock.advance(0.05)
+            assert_that(self.conflicts.duplicates, has_length(1))
 
     def test_conflict_can_end_through_a_probe_between_checks(self) -> None:
         self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
@@ -267,6 +279,14 @@ class WaitTests(ConflictsCase):
         self.marked.clear()
         self.clock.pump([0.1] * 20)
         assert_that([self.obstacle(), self.marked], equal_to(["", ["10.0.0.1"]]))
+
+    def test_two_lost_probes_do_not_permit_an_acquisition(self):
+        self.wanted.add("10.0.0.1")
+        self.obstacle()
+        self.clock.advance(conflicts.REPEAT_PAUSE)
+        self.kernel.neighbours["10.0.0.1"] = "02:00:00:00:00:99"
+        self.clock.pump([0.01] * 20)
+        assert_that(self.obstacle(), contains_string("02:00:00:00:00:99"))
 
     def test_lost_probes_do_not_end_a_conflict(self):
         self.wanted.add("10.0.0.1")

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 from hamcrest import assert_that, empty, equal_to, greater_than, has_length, less_than
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
+from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.gate import LISTED, AnnouncementGate
@@ -89,6 +90,19 @@ class GateCase(SynchronousTestCase):
         while (due := min((one.getTime() for one in self.clock.calls), default=end)) < end:
             self.clock.advance(max(0, due - self.clock.seconds()))
         self.clock.advance(end - self.clock.seconds())
+
+
+class ReportTests(GateCase):
+    """What the gate logs."""
+
+    def test_loss_and_return_of_all_neighbours_are_each_logged_once(self):
+        host = Host(self.clock)
+        with capturedLogs() as logs:
+            for receives in (True, False, False, True):
+                host.receives = receives
+                self.run_for()
+        levels = [event["log_level"] for event in logs]
+        assert_that(levels, equal_to([LogLevel.warn, LogLevel.info]))
 
 
 class RuleTests(GateCase):

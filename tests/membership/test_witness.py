@@ -136,6 +136,26 @@ class WitnessTests(ClockTestCase):
         assert_that(lines[0], contains_string("Network is unreachable"))
         assert_that(lines[1], equal_to(f"witness {ONE} is reachable"))
 
+    def test_one_lost_ping_is_harmless_with_the_shortest_timeout(self) -> None:
+        echo = FakeEcho()
+        witness = Witnesses(self.clock, random.Random(1), echo, (ONE,), 1.0, 2.0, lambda: None)
+        witness.start()
+        self.addCleanup(witness.stop)
+        lost = 2
+        for _ in range(200):
+            if len(echo.asked) != lost:
+                echo.answer(*echo.asked[-1])
+            self.clock.advance(0.03)
+            assert_that(witness.reached(), equal_to(True))
+
+    def test_loss_of_one_of_two_witnesses_is_logged_once(self) -> None:
+        self.answer(TWO)
+        with capturedLogs() as logs:
+            for _ in range(50):
+                self.answer(ONE)
+                self.run_for(INTERVAL)
+        assert_that([event["address"] for event in logs], equal_to([TWO]))
+
     def test_no_pings_are_sent_after_stop(self) -> None:
         self.witness.stop()
         asked = len(self.echo.asked)
