@@ -41,6 +41,8 @@ def muted(node: NodeParts) -> list[str]:
 
 def yielded(node: NodeParts) -> dict[str, list[str]]:
     """Return, by system, the data points that the peer serves although gossip fails (R12)."""
+    if not node.membership.has_quorum:
+        return {}  # they then stay yielded without proofs
     return by_system(sorted(node.reconciler.cluster_view.yielded))
 
 

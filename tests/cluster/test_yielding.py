@@ -259,6 +259,7 @@ class SilenceTests(PairCase):
         inject(world, f"no-witness {STANDBY}")
         self.assert_stays(world, ON_OWNER)
         assert_that(problems(world, STANDBY).values(), has_item(Severity.CRITICAL))
+        self.assertNotIn("address-yielded", problems(world, STANDBY))
         world[OWNER].reboot()
         inject(world, f"confirm-down {OWNER}")
         self.await_holdings(world, ON_STANDBY)
