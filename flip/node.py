@@ -388,7 +388,13 @@ class Node(OrderedService):
             alarms=self._alarms,
             events=EventLog(journal, reactor),
             moves=MoveTracker(
-                config, reactor, membership, journal, view.claimants, eligibility.reasons
+                config,
+                reactor,
+                membership,
+                journal,
+                view.claimants,
+                eligibility.reasons,
+                view.yielded,
             ),
             lease_client=leases,
             lease_server=LeaseServer(reactor, transport, voter, journal.grant),

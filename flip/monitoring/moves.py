@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence, Sized
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -55,6 +55,7 @@ class MoveTracker:
 
     :param holders: returns the peers that claim a data point, regardless of their state.
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
+    :param yielded: `flip.reconciler.cluster_view.ClusterView.yielded`.
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
     :ivar last_claims: the last known claims of each member whose current ones are unknown.
@@ -68,6 +69,7 @@ class MoveTracker:
         journal: Journal,
         holders: Holders,
         own: Callable[[str], str | None],
+        yielded: Collection[tuple[str, str]] = (),
     ) -> None:
         self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
@@ -77,6 +79,7 @@ class MoveTracker:
         self._membership = membership
         self._journal = journal
         self._holders = holders
+        self._yielded = yielded
         waits = FailbackWaits(membership.roster, self._config)
         self._causes = MoveCauses(config.id, clock.seconds, own, waits)
         self.last_claims: dict[str, Claims] = {}
@@ -284,6 +287,21 @@ class MoveTracker:
                 self._note(RELEASED, system, data, member, None, cause, None)
             self._lose(system, data, OwnerLoss(member, cause, since, released=alone))
             self._timers.ensure(LATE, self._report_unserved)
+            self._attribute_yielded(system, data)
+
+    def _attribute_yielded(self, system: str, data: Sequence[str]) -> None:
+        """Record that the peer still serves those of the lost data points that are yielded."""
+        peers = self._membership.roster.others
+        if not self._yielded or len(peers) != 1:
+            return
+        (peer,) = peers
+        yielded = [datum for datum in data if (system, datum) in self._yielded]
+        released = [datum for datum in yielded if self._losses[system][datum].owner == self._me]
+        if released:
+            cause = _split_brain(self._me, peer)
+            self._note(RELEASED, system, released, self._me, peer, cause, None)
+        cause = Cause("down", f"gossip with {peer} failed")
+        self._lose(system, yielded, OwnerLoss(peer, cause, since=None))
 
     def _lose(self, system: str, data: Sequence[str], loss: OwnerLoss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
@@ -337,6 +355,8 @@ class MoveTracker:
         """Report the data points that have had no owner for at least `LATE` seconds."""
         now, again = self._clock.seconds(), False
         for system, losses in self._losses.items():
+            ended = [datum for datum, loss in losses.items() if loss.since != math.inf]
+            self._attribute_yielded(system, ended)
             for loss, data in _grouped(list(losses), list(losses.values())):
                 if loss.reported or loss.since is None or loss.since == math.inf:
                     continue

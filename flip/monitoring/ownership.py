@@ -12,6 +12,7 @@ from flip.monitoring.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status import why_waiting
 from flip.monitoring.status_types import ArrivalFields, OwnershipFields, WhereAnswer
+from flip.wire.claims import Phase
 
 MOST = 10_000  # data points per response
 RECENT = 2000  # events to search; more would stall the event loop
@@ -29,6 +30,8 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
             for id, phase in cluster_view.claimants(system.name, datum).items()
             if node.membership.roster.present(id)
         }
+        if (system.name, datum) in cluster_view.yielded and node.membership.has_quorum:
+            claims |= dict.fromkeys(node.membership.roster.others, Phase.HELD)
         if datum in own.get(system.name, {}):
             claims[config.id] = own[system.name][datum]
         if name in config.servers and name not in claims:

@@ -9,6 +9,7 @@ from hamcrest import assert_that, empty, equal_to, has_item
 
 from flip.addresses.yielding import MISSES
 from flip.alarms import Severity
+from flip.monitoring.ownership import where
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
@@ -154,6 +155,12 @@ class GivingWayTests(PairCase):
         world.run(SETTLING)
         self.expect(world, ON_OWNER)
         assert_that(problems(world, STANDBY), empty())
+
+    def test_events_and_where_do_not_call_a_yielded_vip_unserved(self):
+        for config in ({}, {"wait_for_lease": True}):
+            parts = self.split(config)[STANDBY].node.parts
+            self.assertNotIn("unserved", [event.kind for event in parts.journal.events(100)])
+            assert_that(where(parts, FOUR)["points"][0]["servers"], equal_to({OWNER: "held"}))
 
     def test_restart_of_the_standby_moves_nothing(self):
         world = self.split()
