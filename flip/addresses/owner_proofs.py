@@ -78,6 +78,7 @@ class OwnerProofs:
         self._keys = keys
         self._announce = announce
         self._challenges: dict[int, _Challenge] = {}  # by nonce
+        self._kept: dict[str, float] = {}  # by system, the last proof to a peer that has given way
         self._last_error: str | None = None
 
     def switch(self) -> None:
@@ -103,6 +104,11 @@ class OwnerProofs:
         nonce = self._rng.getrandbits(NONCE_BITS)
         self._challenges[nonce] = _Challenge(point, assignment, self._clock.seconds())
         self._send(assignment, ProofToken(TokenKind.CHALLENGE, self._rank(point), nonce))
+
+    def kept(self) -> list[str]:
+        """Return the systems in which the peer is giving way to this node."""
+        oldest = self._clock.seconds() - self._view.current.config.ping_timeout
+        return [name for name, proven in self._kept.items() if proven > oldest]
 
     def _heard(self, interface: str, ip: str, data: bytes) -> None:
         self._discard(self._has_expired)
@@ -130,6 +136,8 @@ class OwnerProofs:
         self._send(held.assignment, ProofToken(TokenKind.PROOF, rank, token.nonce))
         if token.rank.tenure:
             self._announce([held])  # the peer has drawn the clients, and is about to release (R6)
+        else:
+            self._kept[held.point[0]] = self._clock.seconds()
 
     def _serves(self, held: ManagedPoint) -> bool:
         name, datum = held.point

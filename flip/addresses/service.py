@@ -62,6 +62,7 @@ class AddressService:
     :param configs: the JSON configs of the data points that the previous run held.
     :param keys: returns the cluster keys; without any, R12 does not apply.
     :param ask_witness: see `flip.membership.service.Membership.ask_witness`.
+    :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
 
@@ -125,7 +126,7 @@ class AddressService:
         self._conflicts = ConflictDetector(
             clock, gate, roster, systems, wanted=wanted, held=held, events=events
         )
-        proofs = OwnerProofs(
+        self.proofs = OwnerProofs(
             clock, kernel, rng, view, managed, reconciler, keys=keys, announce=announcer.announce
         )
         self._yielding = Yielding(
@@ -134,7 +135,7 @@ class AddressService:
             view,
             roster,
             reconciler.cluster_view,
-            proofs=proofs,
+            proofs=self.proofs,
             conflicts=self._conflicts,
             wanted=wanted,
             ask_witness=ask_witness,

@@ -50,11 +50,11 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms for VIPs that answer although they should not, and the reverse."""
     if message := next(filter(None, (gate.problem for gate in _gates(node))), None):
         yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
-    for name, data in yielded(node).items():
-        # A count would change the message, and log it again, for each of a thousand addresses.
+    kept = node.addresses.proofs.kept() if node.addresses else ()
+    for name in sorted({*kept, *yielded(node)}):
         text = (
             f"{name}: gossip with {few(node.membership.roster.others)} fails, but that node is"
-            f" running and keeps {data[0]}{' and others' if data[1:] else ''}"
+            " running; the nodes agree on the owners of the VIPs over their link"
         )
         yield Alarm(AlarmCode.ADDRESS_YIELDED, text, name, name)
     for name, ips in node.addresses.unanswered().items() if node.addresses else ():

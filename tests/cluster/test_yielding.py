@@ -18,6 +18,7 @@ from flip.simulation.invariants import NoNeedlessMove, Served
 from flip.wire.proofs import OwnerRank
 from tests.cluster.case import DETECTION, SETTLING, ClusterTestCase, holdings, is_converged
 from tests.cluster.test_muting import Announcements
+from tests.kernel.fake import on
 from tests.samples import sampled
 
 OWNER = "a"
@@ -148,13 +149,13 @@ class GivingWayTests(PairCase):
 
     def test_health_warns_on_both_nodes_until_gossip_returns(self):
         world = self.split()
-        assert_that(next(iter(problems(world, STANDBY))), equal_to("address-yielded"))
         for id in world.machines:
+            assert_that(next(iter(problems(world, id))), equal_to("address-yielded"))
             assert_that(set(problems(world, id).values()), equal_to({Severity.WARNING}))
         world.heal()
         world.run(SETTLING)
         self.expect(world, ON_OWNER)
-        assert_that(problems(world, STANDBY), empty())
+        assert_that(problems(world, OWNER) | problems(world, STANDBY), empty())
 
     def test_events_and_where_do_not_call_a_yielded_vip_unserved(self):
         for config in ({}, {"wait_for_lease": True}):
@@ -254,6 +255,17 @@ class SilenceTests(PairCase):
         world[OWNER].reboot()
         world.await_served(STANDBY, vips, DETECTION)
 
+    def test_owner_that_has_lost_one_address_of_a_group_proves_nothing(self):
+        world = self.split({"kernel_lease": 10000}, data=[sorted(VIPS)])
+        inject(world, f"fail-hook {OWNER}/alive")
+        world.run(0.1)
+        world[OWNER].stack.remove(on(max(VIPS)))
+        world.run(0.01)
+        with patch.object(world.network, "send_frame", wraps=world.network.send_frame) as sent:
+            world.run(0.4)
+        senders = {call.args[0] for call in sent.call_args_list}
+        assert_that(senders, equal_to({world[STANDBY].address}))
+
     def test_one_silent_vip_moves_alone(self):
         world = self.split()
         world[OWNER].stack.filtered.add(FOUR)
@@ -281,6 +293,28 @@ class SilenceTests(PairCase):
 
 class NeverBothTests(PairCase):
     """Generated delays, loss and duplication of the frames."""
+
+    def test_proof_and_challenge_that_arrive_together_leave_one_owner(self):
+        """The standby has given way, but has not removed the address yet."""
+        world = self.pair(data=[FOUR])
+        world.foreign_hosts[FOUR] = "02:00:00:00:00:99"
+        world.run(10)
+        queued = {world[id].address: [] for id in world.machines}
+        to_owner, to_standby = queued.values()
+        self.patch(world.network, "send_frame", lambda _, to, arrive: queued[to].append(arrive))
+        self.patch(OwnerRank, "beats", lambda *_: False)
+        world.cut_all()
+        self.await_holdings(world, {OWNER: {FOUR}, STANDBY: {FOUR}})
+        world.run(0.2)
+        to_standby.clear()
+        to_owner.pop()()
+        world.run_until(lambda: len(to_standby) == 2, 1)
+        to_owner.clear()
+        for frames in (to_standby, to_owner):
+            for arrive in frames:
+                arrive()
+        world.run(0.1)
+        assert_that(holdings(world), equal_to({OWNER: {FOUR}, STANDBY: set()}))
 
     @sampled(range(20))
     def test_both_never_give_way_whatever_their_ranks(self, seeds):
