@@ -292,10 +292,10 @@ class SilenceTests(PairCase):
 
 
 class NeverBothTests(PairCase):
-    """Generated delays, loss and duplication of the frames."""
+    """Frames that cross, and that are delayed, lost or duplicated."""
 
-    def test_proof_and_challenge_that_arrive_together_leave_one_owner(self):
-        """The standby has given way, but has not removed the address yet."""
+    def challenging(self):
+        """Return two owners of equal rank, and the undelivered frames for each of them."""
         world = self.pair(data=[FOUR])
         world.foreign_hosts[FOUR] = "02:00:00:00:00:99"
         world.run(10)
@@ -305,7 +305,21 @@ class NeverBothTests(PairCase):
         self.patch(OwnerRank, "beats", lambda *_: False)
         world.cut_all()
         self.await_holdings(world, {OWNER: {FOUR}, STANDBY: {FOUR}})
-        world.run(0.2)
+        world.run_until(lambda: to_owner and to_standby, SETTLING)
+        return world, to_owner, to_standby
+
+    def test_challenges_that_cross_void_each_other(self):
+        world, to_owner, to_standby = self.challenging()
+        for _ in ("challenges", "proofs"):
+            for arrive in (to_owner.pop(), to_standby.pop()):
+                arrive()
+            world.run(0.001)
+        world.run(0.1)
+        assert_that(holdings(world), equal_to({OWNER: {FOUR}, STANDBY: {FOUR}}))
+
+    def test_proof_and_challenge_that_arrive_together_leave_one_owner(self):
+        """The standby has given way, but has not removed the address yet."""
+        world, to_owner, to_standby = self.challenging()
         to_standby.clear()
         to_owner.pop()()
         world.run_until(lambda: len(to_standby) == 2, 1)
@@ -313,6 +327,7 @@ class NeverBothTests(PairCase):
         for frames in (to_standby, to_owner):
             for arrive in frames:
                 arrive()
+            world.run(0.001)
         world.run(0.1)
         assert_that(holdings(world), equal_to({OWNER: {FOUR}, STANDBY: set()}))
 
