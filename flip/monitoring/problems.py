@@ -36,7 +36,7 @@ KINDS: Mapping[str, str] = {
     AlarmCode.NOT_ELIGIBLE: "not-eligible",
     AlarmCode.HOOK_FAILED: "failed",
 }
-IGNORED_BY_PEERS = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED)
+IGNORED_BY_PEERS = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED, AlarmCode.KEY_REVOKED)
 # These already explain why a system's hooks fail or the node is not eligible for it.
 ROOT_CAUSES = (
     AlarmCode.QUARANTINED,

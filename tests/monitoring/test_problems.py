@@ -56,6 +56,16 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(found[1].text, equal_to(f"ip: no reachable node serves {TWO}"))
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
 
+    def test_revoked_key_replaces_the_advice_to_confirm_peers_down(self) -> None:
+        world = self.example_cluster()
+        world["flip1"].kill()
+        world["flip2"].kill()
+        world.run(15)
+        status = ask(world, "flip")
+        status["active_alarms"] = [Alarm(AlarmCode.KEY_REVOKED, "revoked").plain()]
+        codes = [problem.code for problem in find_problems(status)]
+        assert_that(codes, equal_to(["key-revoked"]))
+
     def test_only_warnings_remain_after_confirm_down(self) -> None:
         world = self.example_cluster()
         world["flip1"].kill()
