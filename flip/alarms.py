@@ -119,6 +119,11 @@ class AlarmCode(enum.StrEnum):
         "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
     )
     ADDRESS_YIELDED = "address-yielded", WARNING, "Check both nodes' addresses and the gossip port"
+    ADDRESS_UNREACHABLE = (
+        "address-unreachable",
+        WARNING,
+        "Check the switch ports and VLANs of both nodes, and drain the one that is cut off",
+    )
     ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
     HOST_SETTING = "host-setting", WARNING, "Change the sysctl on this host"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"

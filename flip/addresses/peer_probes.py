@@ -9,19 +9,22 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
-from itertools import count, islice
+from itertools import chain, count, islice
 from typing import NamedTuple, TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.conflicts import AT_ONCE, PROBE_DELAY
+from flip.addresses.links import is_unwatched
 from flip.addresses.managed import ManagedAddresses
+from flip.addresses.probe_paths import ProbePath, ProbePaths
 from flip.addresses.resolution import (
     MISSES,
     Evidence,
     RoundOutcome,
     control_for,
     outcome,
+    path_outcome,
     source_for,
 )
 from flip.addresses.verifier import Verifier
@@ -61,6 +64,12 @@ class Question(NamedTuple):
     interface: str
     vips: tuple[Vip, ...]
     control: str | None
+
+    @property
+    def path(self) -> ProbePath:
+        """The path that the probes take."""
+        point, address = self.vips[0]
+        return ProbePath(point[0], self.interface, address.version, self.peer)
 
 
 class Round:
@@ -107,6 +116,20 @@ class Round:
                 controlled = self._controlled(asked, vip.address, report)
                 yield asked, vip, outcome(report.macs[at], own, controlled=controlled)
 
+    def path_outcomes(self) -> dict[ProbePath, tuple[Vip, RoundOutcome]]:
+        """Return the best outcome over each path, with a VIP that was asked for."""
+        ranking = list(RoundOutcome)
+        best: dict[ProbePath, tuple[Vip, RoundOutcome]] = {}
+        for nonce, asked in self.questions.items():
+            found = RoundOutcome.UNKNOWN
+            if (report := self._reports.get(nonce)) is not None:
+                own = self._macs({asked.interface, *(vip.address.interface for vip in asked.vips)})
+                controlled = self._controlled(asked, asked.vips[0].address, report)
+                found = path_outcome(report.macs[: len(asked.vips)], own, controlled=controlled)
+            if asked.path not in best or ranking.index(found) < ranking.index(best[asked.path][1]):
+                best[asked.path] = asked.vips[0], found
+        return best
+
     def _controlled(self, asked: Question, vip: Address, report: ProbeReport) -> bool:
         if asked.control is None or report.macs[-1] not in self._macs(self._kernel.links()):
             return False
@@ -121,10 +144,14 @@ class Round:
 
 
 class PeerProbesMemory(Memory, frozen=True):
-    """The findings of `PeerProbes`, each as a data point, an address and a time."""
+    """The findings of `PeerProbes`, each as a data point, an address and a time.
+
+    :ivar paths: each path that has worked, with its entry in `ProbePaths.lost`, if any.
+    """
 
     verified: tuple[tuple[Point, Address, float], ...] = ()
     unanswered: tuple[tuple[Point, Address, float], ...] = ()
+    paths: tuple[tuple[ProbePath, Point | None], ...] = ()
 
 
 class PeerProbes:
@@ -134,6 +161,7 @@ class PeerProbes:
     :param serves: returns whether this node has quorum, and no other host has an address too.
     :ivar verified: when each address last answered, by data point.
     :ivar unanswered: when each address was found not to answer, by data point.
+    :ivar paths: the findings about whole links.
     """
 
     def __init__(
@@ -150,6 +178,7 @@ class PeerProbes:
     ) -> None:
         self.verified: Findings = {}
         self.unanswered: Findings = {}
+        self.paths = ProbePaths(self._can_ask)
         self._clock = clock
         self._kernel = kernel
         # The boot ID keeps a report for the previous run from matching.
@@ -157,12 +186,13 @@ class PeerProbes:
         self._roster = roster
         self._managed = managed
         self._view = view
-        self._verifier = Verifier(kernel, view, configured, protocol.send)
+        self._verifier = Verifier(kernel, view, configured, protocol.send, self.paths.expect)
         self._serves = serves
         self._protocol = protocol
         self._evidence: dict[Point, dict[Address, Evidence]] = {}
         self._due: OrderedDict[Point, None] = OrderedDict()  # in the order in which to probe them
         self._again: list[Vip] = []  # first in the next round
+        self._due_paths: dict[ProbePath, None] = {}  # in the next round, however long the queue
         self._unswept: Iterator[Point] = iter(())
         self._steps = 0  # since the pass began
         self._rotation: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
@@ -182,6 +212,10 @@ class PeerProbes:
         for point in {*self.verified, *self.unanswered, *self._evidence}:
             if point[0] not in self._view.current.verifiers:
                 self._forget(point)
+        for path in self.paths.known():
+            if path.peer not in self._view.current.verifiers.get(path.system, ()):
+                self.paths.remove(path)
+                self._due_paths.pop(path, None)
 
     def stop(self) -> None:
         """Stop asking and answering."""
@@ -194,7 +228,8 @@ class PeerProbes:
 
     def memory(self) -> PeerProbesMemory:
         """Return the findings."""
-        return PeerProbesMemory(_listed(self.verified), _listed(self.unanswered))
+        paths = tuple((path, self.paths.lost.get(path)) for path in self.paths.known()[:REMEMBERED])
+        return PeerProbesMemory(_listed(self.verified), _listed(self.unanswered), paths)
 
     def resume(self, memory: PeerProbesMemory) -> None:
         """Keep the previous run's findings about the data points that this run claims."""
@@ -208,6 +243,10 @@ class PeerProbes:
                     findings.setdefault(point, {})[address] = when
         for point, addresses in self.unanswered.items():
             self._evidence[point] = dict.fromkeys(addresses, Evidence(MISSES))
+        for path, lost in memory.paths:
+            claimed = lost is not None and self._phase(lost) not in (None, Phase.RELEASING)
+            self.paths.restore(path, lost if claimed else None)
+        self.prune()
 
     def expects(self, ip: str) -> bool:
         """Return whether a peer has been asked to send a request for an IP just now."""
@@ -219,6 +258,12 @@ class PeerProbes:
         self._steps += 1
         for point in list(self.unanswered):
             self._forget_if_moved(point)
+        for path, point in list(self.paths.lost.items()):
+            held = self._managed.by_point.get(point)
+            moved = held is not None and held.assignment.interface != path.interface
+            if moved or not can_probe(self._kernel.links().get(path.interface)):
+                self.paths.remove(path)
+        self._due_paths.update(dict.fromkeys(self.paths.stale(self._clock.seconds())))
         if self._due or self._round is not None:
             return
         points = list(islice(self._unswept, AT_ONCE))
@@ -259,6 +304,7 @@ class PeerProbes:
     def _forget(self, point: Point) -> None:
         for known in (self.verified, self.unanswered, self._evidence, self._due):
             known.pop(point, None)
+        self.paths.released(point)
 
     def _forget_if_moved(self, point: Point) -> None:
         """Forget a data point whose addresses have moved, or whose link no longer has ARP."""
@@ -280,21 +326,20 @@ class PeerProbes:
             point[0] in self._view.current.verifiers
             and self._phase(point) is Phase.HELD
             and link is not None
-            and link.up
+            and (link.up or is_unwatched(self._view.current.systems[point[0]], link.name))
             and can_probe(link)
             and self._managed.is_valid(address, self._clock.seconds())
             and self._serves(address)
         )
 
+    def _can_ask(self, peer: str) -> bool:
+        if peer not in self._roster or self._roster.state(peer) is not State.ALIVE:
+            return False
+        record = self._roster[peer].record
+        return record is not None and bool(record.features & PEER_PROBES)
+
     def _peer(self, system: str, interface: str) -> str | None:
-        able = [
-            id
-            for id in self._view.current.verifiers.get(system, ())
-            if id in self._roster
-            and self._roster.state(id) is State.ALIVE
-            and (record := self._roster[id].record) is not None
-            and record.features & PEER_PROBES
-        ]
+        able = list(filter(self._can_ask, self._view.current.verifiers.get(system, ())))
         return able[self._rotation[system, interface] % len(able)] if able else None
 
     def _next(self) -> Iterator[Vip]:
@@ -325,10 +370,33 @@ class PeerProbes:
         for (peer, interface, control, _), vips in alike.items():
             yield Question(peer, interface, tuple(vips), control)
 
+    def _path_questions(self, planned: Iterable[Question]) -> Iterator[Question]:
+        """Yield a question for each due path, unless one about a verified VIP is planned."""
+        covered = {asked.path for asked in planned if any(map(self._is_verified, asked.vips))}
+        due = [path for path in self._due_paths if path not in covered and self._can_ask(path.peer)]
+        self._due_paths.clear()
+        for path in due:
+            vips = chain(filter(self._is_verified, self._vips_on(path)), self._vips_on(path))
+            if (vip := next(filter(self._should_answer, vips), None)) is not None:
+                control = control_for(vip.address.ip, self._verifier.own_addresses(path.interface))
+                yield Question(path.peer, path.interface, (vip,), control)
+
+    def _is_verified(self, vip: Vip) -> bool:
+        return vip.address in self.verified.get(vip.point, ())
+
+    def _vips_on(self, path: ProbePath) -> Iterator[Vip]:
+        for held in self._managed:
+            if held.point[0] == path.system and held.assignment.interface == path.interface:
+                for address in held.assignment.addresses:
+                    if address.version == path.version:
+                        yield Vip(held.point, address)
+
     def _ask(self) -> None:
         if self._round is not None or self._timers.stopped:
             return
-        questions = {next(self._nonces): asked for asked in self._questions()}
+        planned = list(self._questions())
+        extra = [asked for asked in self._path_questions(planned) if asked not in planned]
+        questions = {next(self._nonces): asked for asked in (*extra, *planned)}
         if not questions:
             return
         self._timers.start(LIMIT, self._end)
@@ -356,12 +424,17 @@ class PeerProbes:
             return
         self._timers.cancel(self._end)
         ended.stop()
+        now = self._clock.seconds()
+        for path, (vip, found) in ended.path_outcomes().items():
+            if self._should_answer(vip) and self.paths.note(path, vip.point, found, now):
+                self._due_paths[path] = None
         again, rotated = [], set()
         for asked, vip, found in ended.outcomes():
             if not self._should_answer(vip):
                 continue
             evidence = self._note(vip, found)
-            if evidence.open:
+            # A lost path is tried once per step, which leaves the other VIPs their turn.
+            if evidence.open and asked.path not in self.paths.lost:
                 again.append(vip)
             # Halfway to the alarm, a second peer takes over, in case the fault is the first one's.
             if found is RoundOutcome.UNKNOWN or evidence == Evidence(MISSES // 2):

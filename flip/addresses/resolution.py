@@ -20,7 +20,7 @@ UNHEARD = b"\0"  # in place of a MAC address: no reply, but the peer may have dr
 
 
 class RoundOutcome(enum.Enum):
-    """What one round shows about one VIP."""
+    """What one round shows about one VIP; the strongest sign of life is first."""
 
     ANSWERED = "the owner's interface has answered"
     FOREIGN = "a different interface or host has answered, such as a router that proxies ARP"
@@ -42,8 +42,24 @@ def outcome(mac: bytes, own: Collection[bytes], *, controlled: bool) -> RoundOut
     return RoundOutcome.FOREIGN if mac else RoundOutcome.SILENT
 
 
+def path_outcome(
+    macs: Collection[bytes], own: Collection[bytes], *, controlled: bool
+) -> RoundOutcome:
+    """Return what a round shows about the way from the peer to the owner.
+
+    It is `SILENT` if nothing came through, and `FOREIGN` if something did that verifies no VIP.
+
+    :param macs: the responder for each VIP; see `outcome`, also for the other arguments.
+    """
+    if any(mac in own for mac in macs):
+        return RoundOutcome.ANSWERED
+    if controlled or any(mac not in (b"", UNHEARD) for mac in macs):
+        return RoundOutcome.FOREIGN
+    return RoundOutcome.SILENT
+
+
 class Evidence(NamedTuple):
-    """The rounds since the last answer for a VIP.
+    """The rounds since the last answer for a VIP, or over a path.
 
     :ivar misses: those with the outcome `SILENT`.
     :ivar unknown: those with the outcome `UNKNOWN` since the last miss, in the present turn.

@@ -22,6 +22,7 @@ from flip.addresses.links import LinkMonitor, SharedLeaseCheck
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.owner_proofs import OwnerProofs
 from flip.addresses.peer_probes import PeerProbes
+from flip.addresses.probe_paths import ProbePath
 from flip.addresses.provider import AddressDryRun
 from flip.addresses.repair import OrderRepair, Repair
 from flip.addresses.routes import Routes
@@ -263,6 +264,7 @@ class AddressService:
             contested=frozenset(point for point in self._conflicts.duplicates if point in held),
             unanswered=frozenset(self._probes.unanswered),
             stray=self._unmanaged.points,
+            unreachable=frozenset(self._probes.paths.lost.values()),
         )
 
     def on_conflicts(self, observer: Callable[[], None]) -> None:
@@ -296,6 +298,10 @@ class AddressService:
         for (system, _), addresses in sorted(self._probes.unanswered.items()):
             found.setdefault(system, []).extend(sorted(address.ip for address in addresses))
         return found
+
+    def lost_paths(self) -> Mapping[ProbePath, Point]:
+        """Return the paths over which peer probes no longer work, each with a data point on it."""
+        return self._probes.paths.lost
 
     def announce(self, points: Sequence[ManagedPoint]) -> None:
         """Start announcing data points."""

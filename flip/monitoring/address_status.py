@@ -63,6 +63,19 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
             f" for {'them' if ips[1:] else 'it'}, although the host answers on that link"
         )
         yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name, name)
+    yield from _lost_paths(node)
+
+
+def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
+    findings: dict[str, list[str]] = {}
+    lost = node.addresses.lost_paths() if node.addresses else {}
+    for path, (system, datum) in sorted(lost.items()):
+        findings.setdefault(system, []).append(
+            f"{path.peer} no longer reaches {node.config.id} or its VIP {datum} on {path.interface}"
+        )
+    for system, texts in findings.items():
+        text = f"{system}: {few(list(dict.fromkeys(texts)))}, so clients may be cut off too"
+        yield Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, system, system)
 
 
 def _gates(node: NodeParts) -> list[AnnouncementGate]:

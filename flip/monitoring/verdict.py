@@ -157,6 +157,8 @@ def _peer_failures(
             more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
             text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
             yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
+        if unreachable := host.impairments.defects.unreachable:
+            yield _unreachable(config, id, min(unreachable))
         if host.impairments.paused:
             text = f"{id} is paused, and does not react to a failure of its service"
             yield Alarm(AlarmCode.PAUSED, text, id)
@@ -172,6 +174,21 @@ def _peer_failures(
             if stuck := sorted(one for one in late if claims.get(one) is Phase.RELEASING):
                 text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
                 yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
+
+
+def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
+    """Return the alarm about a peer's lost link; its record names only the data point."""
+    name, datum = point
+    peers = [id for id in config.servers_of(name) if id != owner]
+    prober = peers[0] if len(peers) == 1 else "a peer"
+    listed = owner in config.servers_of(name) and datum in config.systems[name].points
+    interface = config.config_on(owner, name, datum).get("interface") if listed else None
+    text = (
+        f"{name}: {prober} no longer reaches {owner} or its VIP {datum} on"
+        f" {interface or 'that link'}, so clients may be cut off too"
+    )
+    action = f"See 'flip status' on {owner}"
+    return Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, owner, action=action)
 
 
 def _service(cluster: _Cluster, system: System, transitions: Transitions) -> DataStatus:

@@ -31,6 +31,7 @@ class Defects(NamedTuple):
     :ivar blocked: wanted, but not acquired because a different host answers for the VIP.
     :ivar unconfirmed: held, but no verification has passed since it was started.
     :ivar overdue: unconfirmed, although it has been verified repeatedly.
+    :ivar unreachable: held, but a peer no longer gets any answer from the host on that link.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -43,6 +44,7 @@ class Defects(NamedTuple):
     blocked: frozenset[Point] = frozenset()
     unconfirmed: frozenset[Point] = frozenset()
     overdue: frozenset[Point] = frozenset()
+    unreachable: frozenset[Point] = frozenset()
 
 
 class Impairments(NamedTuple):

@@ -400,6 +400,7 @@ class ScheduleTests(PeerProbeCase):
                 for machine in world.machines.values():
                     assert_that(unanswered(machine), empty(), "\n".join(world.history))
                     if machine.node and (addresses := machine.node.parts.addresses):
+                        assert_that(addresses.lost_paths(), empty(), "\n".join(world.history))
                         verified.update(addresses.remembering()["peer probes"].verified)
                 world.schedule(1.0, check)
 

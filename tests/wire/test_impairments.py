@@ -42,7 +42,7 @@ class ImpairmentTests(SynchronousTestCase):
 
     def test_size_is_bounded(self):
         encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * KINDS)).encode(SERVERS)
-        assert_that(len(encoded), equal_to(162))
+        assert_that(len(encoded), equal_to(178))
         assert_that(len(reported(record(encoded), (), POINTS).defects.missing), equal_to(NAMED))
 
     def test_unknown_parts_are_ignored(self):

@@ -1,0 +1,102 @@
+"""Remembers over which links peer probes have worked, so that their silence can be reported.
+
+A round without any reply says nothing about a VIP: the peer may not share the link at all. It says
+something about the link only if the same two nodes have reached each other there before.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from flip.addresses.resolution import MISSES, Evidence, RoundOutcome
+from flip.guard.interface import Point
+
+STALE = 25.0  # seconds without a reply, after which the next step of the sweep probes a path
+
+
+class ProbePath(NamedTuple):
+    """The way from a peer to this node's VIPs of one system, interface and IP version."""
+
+    system: str
+    interface: str
+    version: int
+    peer: str
+
+    def shares_link(self, other: ProbePath) -> bool:
+        """Return whether two paths differ at most in their peer."""
+        return self._replace(peer=other.peer) == other
+
+
+@dataclass(slots=True)
+class _PathState:
+    replied: float = -math.inf
+    evidence: Evidence = field(default_factory=Evidence)
+
+
+class ProbePaths:
+    """The paths that have worked, and the evidence against each.
+
+    :param can_ask: returns whether a peer is running and able to probe.
+    :ivar lost: the paths that no longer work, each with a held data point that has shown it.
+    """
+
+    def __init__(self, can_ask: Callable[[str], bool]) -> None:
+        self.lost: dict[ProbePath, Point] = {}
+        self._can_ask = can_ask
+        self._states: dict[ProbePath, _PathState] = {}
+
+    def known(self) -> list[ProbePath]:
+        """Return all paths, the lost ones first."""
+        return sorted(self._states, key=lambda path: path not in self.lost)
+
+    def restore(self, path: ProbePath, lost: Point | None) -> None:
+        """Add a path of the previous run, with its entry in `lost` if it had one."""
+        self._states[path] = _PathState()
+        if lost is not None:
+            self._states[path].evidence = Evidence(MISSES)
+            self.lost[path] = lost
+
+    def expect(self, path: ProbePath) -> None:
+        """Add a path that has worked in the opposite direction, unless its link has one."""
+        if not any(path.shares_link(other) and self._can_ask(other.peer) for other in self._states):
+            self._states.setdefault(path, _PathState())
+
+    def remove(self, path: ProbePath) -> None:
+        """Forget that a path has ever worked."""
+        del self._states[path]
+        self.lost.pop(path, None)
+
+    def released(self, point: Point) -> None:
+        """Withdraw the findings that rest on a data point."""
+        for path in [path for path, shown_by in self.lost.items() if shown_by == point]:
+            del self.lost[path]
+            self._states[path] = _PathState()
+
+    def stale(self, now: float) -> list[ProbePath]:
+        """Return the paths that have had no recent reply."""
+        return [path for path, state in self._states.items() if now - state.replied >= STALE]
+
+    def note(self, path: ProbePath, point: Point, found: RoundOutcome, now: float) -> bool:
+        """Record the `path_outcome` of a round; return whether the next should follow at once."""
+        if found is RoundOutcome.ANSWERED:
+            self._supersede(path)
+        state = self._states.get(path)
+        if state is None:
+            return False
+        state.evidence = state.evidence.after(found)
+        if state.evidence.dead:
+            self.lost.setdefault(path, point)
+        elif state.evidence == Evidence():
+            state.replied = now
+            self.lost.pop(path, None)
+        return state.evidence.open
+
+    def _supersede(self, path: ProbePath) -> None:
+        """Keep one working path per link, so that the probes do not grow with the cluster."""
+        for other in list(filter(path.shares_link, self._states)):
+            if not (self._states[other].evidence.misses and self._can_ask(other.peer)):
+                self.remove(other)
+        self._states.setdefault(path, _PathState())
