@@ -1,4 +1,4 @@
-"""Watches the links and host settings that would keep VIPs, or their shared lease, dead."""
+"""Watches the links, routes and settings that would keep VIPs, or their shared lease, dead."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.conflicts import ConditionLog
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import assignment
+from flip.addresses.reply_routes import ReplyRoutes, RouteNeed, is_unmet, route_needs
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.errors import HookFailed
@@ -137,6 +138,8 @@ class LinkMonitor:
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
         self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
         self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
+        self._needs: dict[str, list[RouteNeed]] | None = None  # likewise
+        self._reply_routes = ReplyRoutes(clock, kernel)
         self._obstacles: dict[str, str] = {}  # by system
         self._flaws: dict[str, str] = {}  # by system
 
@@ -149,6 +152,7 @@ class LinkMonitor:
             if systems.get(name) is self._systems[name]
         }
         self._systems = systems
+        self._needs = None
         for system in self._obstacles.keys() - systems.keys():
             self._update_obstacle(system, None)
         for system in self._flaws.keys() - systems.keys():
@@ -205,6 +209,16 @@ class LinkMonitor:
         for name in sorted({one for some in self._interfaces.values() for one in some}):
             self.link_changed(name, self._known.get(name))
 
+    def without_route(self, systems: Mapping[str, System]) -> set[str]:
+        """Return the systems of a future configuration for whose VIPs no route would exist."""
+        provided = {name: system for name, system in systems.items() if system.provider}
+        vips = {name: vips_by_interface(system) for name, system in provided.items()}
+        return {
+            name
+            for name, needs in route_needs(provided, vips).items()
+            if any(is_unmet(self._kernel, need) for need in needs)
+        }
+
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Ignore the new address; only links matter here."""
 
@@ -248,8 +262,14 @@ class LinkMonitor:
         for name, system in self._systems.items():
             if name not in self._vips:
                 self._vips[name] = vips_by_interface(system)
+        if self._needs is None:
+            self._needs = route_needs(self._systems, self._vips)
+        needs = self._needs
+        for name, system in self._systems.items():
+            excluded = name in self._obstacles
+            no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
             found = map(self._kernel.setting_obstacle, self._vips[name])
-            self._update_obstacle(name, next(filter(None, found), None))
+            self._update_obstacle(name, next(filter(None, found), no_route))
             found = map(self._kernel.setting_flaw, self._vips[name])
             self._update_flaw(name, next(filter(None, found), None))
 
@@ -270,7 +290,9 @@ class LinkMonitor:
             del self._obstacles[system]
             self._eligibility.remove(ExclusionCause.SETTING, system)
             if system in self._systems:
-                self._events.note("link", f"{system}: the host's settings suit its VIPs again")
+                self._events.note(
+                    "link", f"{system}: the host's settings and routes suit its VIPs again"
+                )
                 self._recovered(system)
 
     def _is_used(self, name: str) -> bool:

@@ -275,6 +275,10 @@ class AddressService:
         """Return the data points that must not be acquired while another host answers for them."""
         return [point for point in self._conflicts.answered if self._conflicts.concerns(point[0])]
 
+    def without_route(self, systems: Mapping[str, System]) -> set[str]:
+        """Return the systems of a future configuration for whose VIPs no route would exist."""
+        return self._links.without_route(systems)
+
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""
         point, now = (system, datum), self._clock.seconds()

@@ -383,6 +383,9 @@ class Kernel(Protocol):
     def outgoing(self, ip: str) -> int | None:
         """Return the index of the interface through which a destination is routed, or None."""
 
+    def has_route(self, interface: str, version: int) -> bool:
+        """Return False if no route, except link-local ones, leads through an existing interface."""
+
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
 

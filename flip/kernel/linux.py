@@ -27,6 +27,7 @@ from flip.kernel.arp_ndp.probe import AdvertisementReader, ArpReader, PendingPro
 from flip.kernel.blocking import outgoing
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
+from flip.kernel.fib.interface_routes import InterfaceRoutes
 from flip.kernel.fib.routes import LinuxRouting
 from flip.kernel.fib.routing import Routing
 from flip.kernel.host_settings import flaw, obstacle, sharing_obstacle
@@ -102,6 +103,7 @@ class LinuxKernel:
         # With a shared budget, the announcements of one batch would wait behind the next batch.
         self._packets = Packets(reactor, TimeSlicer(reactor))
         self._gateways = Gateways(reactor.seconds)
+        self._interface_routes = InterfaceRoutes(self._sockets)
         self._probes = PendingProbes(reactor, self._table.links, probe_limit)
         self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)
         self._timers = Timers(reactor)  # of the table, which must not import Twisted
@@ -284,6 +286,10 @@ class LinuxKernel:
     def outgoing(self, ip: str) -> int | None:
         """Return the index of the interface through which a destination is routed, or None."""
         return outgoing(self._sockets, ip)
+
+    def has_route(self, interface: str, version: int) -> bool:
+        """Return False if no route, except link-local ones, leads through an existing interface."""
+        return self._interface_routes.exist(self._table.links[interface].number, version)
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""

@@ -279,7 +279,8 @@ def _unserved(name: str, system: DataStatus) -> Alarm:
     vacant = [datum for datum in unserved if datum not in spared]
     parts = [f"no node serves {few(vacant, NAMED)}"] if vacant else []
     parts += (
-        f"{id} holds {few(data, NAMED)}, but a host setting there may keep them from answering"
+        f"{id} holds {few(data, NAMED)}, but a missing route or a host setting there may keep them"
+        " from answering"
         for id, data in held.items()
     )
     parts += (
@@ -295,7 +296,7 @@ def _unserved(name: str, system: DataStatus) -> Alarm:
     if starting and not held:
         nodes = few(list(starting), NAMED)
         return alarm._replace(action=f"See 'flip status' and the service's log on {nodes}")
-    action = f"Change the sysctl or flag that 'flip status' names on {few(list(held), NAMED)}"
+    action = f"Fix the route, sysctl or flag that 'flip status' names on {few(list(held), NAMED)}"
     return alarm._replace(action=action) if held else alarm
 
 

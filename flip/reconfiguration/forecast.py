@@ -226,6 +226,8 @@ class _Forecaster:
         drained = failback.drains.foresee(self._systems)
         undrained = failback.drains.escapes(self._systems)
         excluded = set(filter(self._stays_excluded, health))
+        if self._parts.addresses is not None:
+            excluded |= self._parts.addresses.without_route(self._systems)
         incumbents = failback.foresee(
             self._systems,
             {

@@ -170,6 +170,9 @@ class StackClient:
     def outgoing(self, ip: str) -> int | None:
         return None
 
+    def has_route(self, interface: str, version: int) -> bool:
+        return True
+
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         return None
 

@@ -82,7 +82,12 @@ class ExclusionCause(enum.IntEnum):
     VANISHING = 11, _State.FAILING, "failing", "resources disappeared repeatedly"
     ALIVE_FAILED = 12, _State.FAILING, "failing", "resources repeatedly failed to start"
     PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"
-    SETTING = 14, _State.UNFIT, "unfit", "a host setting keeps its VIPs from answering"
+    SETTING = (
+        14,
+        _State.UNFIT,
+        "unfit",
+        "a missing route or a host setting keeps its VIPs from answering",
+    )
     UNDETECTED = 15, _State.UNFIT, "link", "the interface of a VIP cannot be detected"
     NO_WATCHDOG = 16, _State.EXCLUDED, "unguarded", "no watchdog device can be armed"
     STANDBY = 17, _State.EXCLUDED, "role", "not the primary"

@@ -69,7 +69,7 @@ class VerdictTests(SynchronousTestCase):
             assert_that(judge(owner, system=system)[0]["unserved"], equal_to(dead), name)
         data = judge(owner, system=system)[0] | {"unserved": ["10.0.0.8", "10.0.0.9"]}
         alarm = _unserved("ip", data)
-        expected = "ip: no node serves 10.0.0.8; n0 holds 10.0.0.9, but a host setting there"
+        expected = "ip: no node serves 10.0.0.8; n0 holds 10.0.0.9, but a missing route or"
         assert_that(alarm.message[: len(expected)], equal_to(expected))
 
     def test_node_confirmed_down_casts_no_vote(self):

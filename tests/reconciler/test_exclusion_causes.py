@@ -44,7 +44,12 @@ EXPECTED = {
     "VANISHING": (11, "FAILING", "failing", "resources disappeared repeatedly"),
     "ALIVE_FAILED": (12, "FAILING", "failing", "resources repeatedly failed to start"),
     "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
-    "SETTING": (14, "UNFIT", "unfit", "a host setting keeps its VIPs from answering"),
+    "SETTING": (
+        14,
+        "UNFIT",
+        "unfit",
+        "a missing route or a host setting keeps its VIPs from answering",
+    ),
     "UNDETECTED": (15, "UNFIT", "link", "the interface of a VIP cannot be detected"),
     "NO_WATCHDOG": (16, "EXCLUDED", "unguarded", "no watchdog device can be armed"),
     "STANDBY": (17, "EXCLUDED", "role", "not the primary"),

@@ -25,6 +25,7 @@ from flip.reconfiguration.summary import release_lines
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.host import validated
+from flip.simulation.kernel import SimulatedKernel
 from flip.wire.messages import ConsensusResponse, Unservable
 from tests import phrases
 from tests.cluster.case import holdings, larger
@@ -99,6 +100,13 @@ class PlacementTests(PredictionCase):
         self.assertNotIn("a second system", str(self.preview(both)["refusals"]))
         systems["ip"] = systems["ip"] | {"data": ["fe80::2"]}
         assert_that(self.releases(both), equal_to([("fe80::1", "n0", "removed")]))
+
+    def test_node_without_a_route_is_no_target(self):
+        self.patch(SimulatedKernel, "has_route", lambda kernel, *_: kernel._machine.id != "n0")
+        file = addresses()
+        self.begin(self.unchecked(file), file)  # simulated hosts have no routes for the invariants
+        moves = self.preview(with_data(self.file, ONE, TWO, "192.0.2.12"))["moves"]
+        assert_that([move["target"] for move in moves], not_(has_item("n0")))
 
     def test_drained_node_is_no_target_even_after_a_rename(self):
         self.running()
