@@ -56,6 +56,10 @@ class RootTests(TestCase):
         assert_that(os.listdir(state), has_items("journal.sqlite-wal", "hooks", "guard"))
         assert_that(self.foreign(), empty())
 
+    def test_directory_for_records_in_memory_belongs_to_the_service(self):
+        service_files.make_directory_like(self.outside / "records", self.home)
+        assert_that((self.outside / "records").stat().st_uid, equal_to(self.user))
+
     def test_moved_state_belongs_to_the_service_and_keeps_its_dates(self):
         revision = self.outside / "revisions" / "1.json"
         revision.parent.mkdir()
