@@ -141,6 +141,10 @@ class NoAnswer(CheckFailed):
     """A health check got no answer."""
 
 
+class CheckTimedOut(NoAnswer):
+    """A health check did not finish within its timeout."""
+
+
 class StandbyAnswer(CheckFailed):
     """The service is a standby."""
 

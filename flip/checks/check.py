@@ -8,6 +8,9 @@ so that constant stalls cannot hide a real failure. A link check has no schedule
 its results, and each takes effect once it has lasted for `fall_after` or `rise_after`. A pause
 voids every result of a probe, except those that decide the first state.
 
+A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
+then does a check with a `timeout_penalty` make the node unhealthy, and no timeout reverses that.
+
 A role check that does not pass is either *silent* or a standby. The answer that its `standby`
 setting names counts at once, and a probe without an answer never counts towards a standby.
 """
@@ -23,7 +26,7 @@ from twisted.python.failure import Failure
 
 from flip.checks.prober import Prober, is_unanswered
 from flip.config import Check
-from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, NoAnswer, StandbyAnswer
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.process.memories import Memory
@@ -47,8 +50,9 @@ class CheckResults(NamedTuple):
     :ivar presumed: whether the check counts as failed only because of `rise_on_start`.
     :ivar differs_since: since when a link's state has contradicted `fit`; None if they agree.
     :ivar silent: whether a role check does not pass for lack of an answer.
-    :ivar denials: how many of a role check's `failures` were answers.
+    :ivar denials: how many of the `failures` were not timeouts or, in a role check, were answers.
     :ivar unanswered: the number of a role check's consecutive probes without an answer.
+    :ivar timed_out: whether a check without a role fails only because of timeouts.
     """
 
     fit: bool | None
@@ -61,6 +65,7 @@ class CheckResults(NamedTuple):
     silent: bool = False
     denials: int = 0
     unanswered: int = 0
+    timed_out: bool = False
 
     def uncounted(self) -> CheckResults:
         """Return the same state, at the beginning of a new series of results."""
@@ -95,6 +100,7 @@ class CheckMemory(Memory, frozen=True):
     denials: int = 0
     unanswered: int = 0
     has_standby: bool = False
+    timed_out: bool = False
 
 
 class HealthCheck:
@@ -137,6 +143,11 @@ class HealthCheck:
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)
         self._probe: Deferred[None] | None = None
+
+    @property
+    def demotion(self) -> int | None:
+        """The penalty for failing as the check now does; see `Check.demotion`."""
+        return self.check.demotion(timed_out=self.condition.timed_out)
 
     def start(self) -> None:
         """Start checking; this node is ineligible until the first result."""
@@ -287,7 +298,7 @@ class HealthCheck:
             return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._began
         if not self._is_paused(watched):
-            self._judge(NoAnswer(f"still running after {elapsed:.0f} s and cannot be killed"))
+            self._judge(CheckTimedOut(f"still running after {elapsed:.0f} s and cannot be killed"))
 
     @property
     def _is_undecided(self) -> bool:
@@ -331,8 +342,8 @@ class HealthCheck:
         self.condition = before._replace(successes=0, failures=failures, reason=reason)
         if self.check.role:
             self._judge_role(error)
-        elif self._is_undecided or (before.fit and failures >= self.check.fall):
-            self._become(False)
+        else:
+            self._judge_health(error)
         if self.condition.fit:
             count = f"{failures} of {self.check.fall}"
             _log.warn(
@@ -342,6 +353,20 @@ class HealthCheck:
                 count=count,
                 reason=reason,
             )
+
+    def _judge_health(self, error: CheckFailed) -> None:
+        """Count the failure of a check without a role, and let the check fail if that is due."""
+        if not isinstance(error, CheckTimedOut):
+            self.condition = self.condition._replace(denials=self.condition.denials + 1)
+        counts = self.condition
+        needed = 1 if self._is_undecided else self.check.fall
+        confirmed = counts.denials >= needed
+        if self._is_undecided or (counts.fit and counts.failures >= needed):
+            self._become(False, timed_out=not confirmed)
+        elif counts.timed_out and confirmed:
+            self.condition = counts._replace(timed_out=False)
+            if self.check.timeout_penalty is not None:  # otherwise the effect stays the same
+                self._become(False)
 
     def _judge_role(self, error: CheckFailed) -> None:
         """Count the failure of a role check, and become a standby or silent if that is due."""
@@ -360,9 +385,10 @@ class HealthCheck:
         elif counts.failures >= needed and not before.silent:
             self._become(False, silent=True)
 
-    def _become(self, fit: bool, *, silent: bool = False) -> None:
-        self.condition = self.condition._replace(silent=silent)
-        kind, text = self._passed() if fit else self._failed()
+    def _become(self, fit: bool, *, silent: bool = False, timed_out: bool = False) -> None:
+        was_eligible = self.demotion is not None
+        self.condition = self.condition._replace(silent=silent, timed_out=timed_out)
+        kind, text = self._passed(was_eligible) if fit else self._failed()
         normal = fit or (self.check.role and not silent)
         (_log.info if normal else _log.warn)("{system}: {text}", system=self._system, text=text)
         if kind is not None:
@@ -372,21 +398,22 @@ class HealthCheck:
         self.condition = self.condition._replace(fit=fit, since=now, presumed=False)
         self._apply()
 
-    def _passed(self) -> tuple[str | None, str]:
+    def _passed(self, was_eligible: bool) -> tuple[str | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""
         first, title = self._is_undecided, self.check.title
         if self.check.role:
             return "role", f"this node is primary: its {title} passes"
         after = self._clock.seconds() - self.condition.since
         again = "" if first else f" again, after {after:.1f} s"
-        if self.check.penalty or not self._others_pass(self):
+        if was_eligible or not self._others_pass(self):
             return None if first else "check-passed", f"the {title} passes{again}"
         which = f": its {title} passes" if self.check.name and not first else ""
         return "fit", f"this node is healthy{again}{which}"
 
     def _failed(self) -> tuple[str, str]:
         """Return the kind of event and the message for a check that now fails."""
-        failures, penalty = self.condition.failures, self.check.penalty
+        failures = self.condition.failures
+        penalty = self.demotion
         often = "" if failures == 1 else f" {failures} times in a row"
         why = f"its {self.check.title} failed{often}: {self.condition.reason}"
         if self.condition.silent:
@@ -396,6 +423,8 @@ class HealthCheck:
             return "role", f"this node is a standby, as its {self.check.title} reports"
         if self.check.role:
             return "role", f"this node is a standby, {why}"
+        if penalty == 0:
+            return "demoted", f"this node keeps its rank (timeout_penalty is 0), but {why}"
         if penalty:
             return "demoted", f"this node is demoted by a penalty of {penalty}, {why}"
         return "unfit", f"this node is unhealthy, {why}"
@@ -410,11 +439,12 @@ class HealthCheck:
             self._impose(ExclusionCause.NO_ANSWER, "gets no answer")
         elif not fit and check.role:
             self._impose(ExclusionCause.STANDBY, "does not pass, so this node is a standby")
-        elif not fit and not check.penalty:
+        elif not fit and self.demotion is None:
             # Peers conclude from LINK that this node's VIPs do not answer.
             down = check.kind == "link" and self.condition.differs_since is None
             self._impose(ExclusionCause.LINK if down else ExclusionCause.CHECK, "is failing")
-        self._eligibility.penalize(self._system, check.name, check.penalty if fit is False else 0)
+        penalty = self.demotion if fit is False else None
+        self._eligibility.penalize(self._system, check.name, penalty or 0)
         if check.role:
             self._role_checked(self._system, None if self.condition.silent else fit)
         if before != self._exclusion:

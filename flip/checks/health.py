@@ -66,7 +66,10 @@ class HealthChecks:
     def _create_check(self, system: str, check: Check) -> HealthCheck:
         def others_pass(asking: HealthCheck) -> bool:
             others = (one for one in self._checks[system] if one is not asking)
-            return all(one.condition.fit or one.check.penalty or one.check.role for one in others)
+            return all(
+                other.condition.fit or other.demotion is not None or other.check.role
+                for other in others
+            )
 
         return HealthCheck(
             system,
@@ -221,8 +224,9 @@ def _match_running(
 
 
 def _severity(one: HealthCheck) -> tuple[bool, bool, int, bool]:
-    fit, penalty = one.condition.fit, one.check.penalty
+    fit = one.condition.fit
+    penalty = one.demotion
     if one.check.role:
         return False, fit is None, 0, False
-    demotion = penalty if fit is False else 0
-    return fit is False and not penalty, fit is None, demotion, bool(one.condition.reason)
+    demotion = (penalty or 0) if fit is False else 0
+    return fit is False and penalty is None, fit is None, demotion, bool(one.condition.reason)

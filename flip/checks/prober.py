@@ -49,8 +49,8 @@ class Prober(Protocol):
         probe's processes and closes its connections.
 
         :returns: fires if this node can serve the system; otherwise fails with `CheckFailed`, which
-            gives the reason. That is a `NoAnswer` after a timeout, and a `StandbyAnswer` if the
-            response matches the check's `standby`.
+            gives the reason. That is a `CheckTimedOut` after a timeout, and a `StandbyAnswer` if
+            the response matches the check's `standby`.
         """
 
     def links(self) -> LinkSource:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+import time
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
@@ -13,7 +14,7 @@ from flip.checks.link import LinkProbe
 from flip.checks.prober import LinkSource
 from flip.config import Check, Config, System
 from flip.config.values import VERIFY_NAME
-from flip.errors import CheckFailed, HookFailed, NoAnswer, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, HookFailed, NoAnswer, StandbyAnswer
 from flip.programs.call import Hook, HookCall
 from flip.programs.runner import Runner
 
@@ -30,24 +31,39 @@ class RunProbe:
 
     Unless the hook has its own arguments, it receives an empty data point and the system's config.
     The hook runner kills it after the check's timeout, starting with SIGTERM.
+
+    :param seconds: returns the time on the runner's clock.
     """
 
-    def __init__(self, node: str, system: System, check: Check, hook: Hook, runner: Runner) -> None:
+    def __init__(
+        self,
+        node: str,
+        system: System,
+        check: Check,
+        hook: Hook,
+        runner: Runner,
+        seconds: Callable[[], float] = time.monotonic,
+    ) -> None:
         config = json.dumps(dict(system.config), sort_keys=True)
         self._call = HookCall(
             hook, "check", system.name, "", config, node, check.timeout, members=("",)
         )
         self._runner = runner
+        self._seconds = seconds
         self._standby = check.standby
 
     def look(self) -> Deferred[None]:
         """Run the hook; fail with `CheckFailed` on a non-zero exit status or a timeout."""
-        return self._runner.run(self._call).addCallbacks(lambda _: None, self._failed)
+        deadline = self._seconds() + self._call.timeout
+        running = self._runner.run(self._call)
+        return running.addCallback(lambda _: None).addErrback(self._failed, deadline)
 
-    def _failed(self, failure: Failure) -> None:
+    def _failed(self, failure: Failure, deadline: float) -> None:
         failure.trap(HookFailed)
         error: HookFailed = failure.value  # type: ignore[assignment]
-        if error.exit_status is None:
+        if error.exit_status is None and self._seconds() >= deadline:
+            raise CheckTimedOut(error.details)
+        if error.exit_status is None:  # it could not start, or died of a signal
             raise NoAnswer(error.details)
         if error.exit_status == self._standby:
             raise StandbyAnswer(error.details)
@@ -74,7 +90,7 @@ class Probes:
         def create(system: System, check: Check) -> CheckProbe:
             if check.kind == "run":
                 hook = hooks[system.name][check.hook_key]
-                return RunProbe(config.id, system, check, hook, runner)
+                return RunProbe(config.id, system, check, hook, runner, reactor.seconds)
             if check.kind == "link":
                 return LinkProbe(self.links, check.target)
             if check.kind == "tcp":

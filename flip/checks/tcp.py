@@ -20,7 +20,7 @@ from twisted.python.failure import Failure
 from flip.config import Check
 from flip.config.locations import LONGEST, shown
 from flip.config.sections.checks import host_and_port
-from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.timers import Timers
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
@@ -128,7 +128,7 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
     After an event loop stall, timers run before I/O, so a response that arrived in time would
     otherwise count as a timeout.
 
-    :returns: the same Deferred, which fails with `NoAnswer` on timeout.
+    :returns: the same Deferred, which fails with `CheckTimedOut` on timeout.
     """
     timers = Timers(clock)
     expired = False
@@ -141,7 +141,7 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
     def ended(result: T | Failure) -> T | Failure:
         timers.stop()
         if expired and isinstance(result, Failure):
-            raise NoAnswer(f"no response within {seconds:g} s")
+            raise CheckTimedOut(f"no response within {seconds:g} s")
         return result
 
     timers.start(seconds, timers.start, 0, expire)
@@ -172,8 +172,8 @@ def quiet(factory: Any) -> Any:
 
 def check_error(failure: Failure, details: str) -> CheckFailed:
     """Return the kind of `CheckFailed` that stands for a probe's failure."""
-    if failure.check(NoAnswer, TimeoutError, TCPTimedOutError):
-        return NoAnswer(details)
+    if failure.check(CheckTimedOut, TimeoutError, TCPTimedOutError):
+        return CheckTimedOut(details)
     if failure.check(StandbyAnswer):
         return StandbyAnswer(details)
     return CheckFailed(details)

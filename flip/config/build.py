@@ -229,7 +229,7 @@ def _system_digest_input(system: System) -> list[Any]:
         described.append({"order": system.order})
     if system.homes:
         described.append({"homes": dict(system.homes)})
-    if any(check.penalty for check in system.checks):
+    if any(check.can_demote for check in system.checks):
         described.append("penalties")  # older versions ignore gossiped penalties
     if system.role_check:
         described.append("role")

@@ -137,6 +137,8 @@ class Check:
     :ivar user: the user of a run check's program, if it is not the daemon's.
     :ivar standby: the status, or the bytes in the response, with which the service of a role check
         says that it is a standby. Any other failure is then no answer.
+    :ivar timeout_penalty: the amount by which timeouts demote the node; None if they count like
+        any other failure.
     """
 
     kind: str
@@ -161,6 +163,21 @@ class Check:
     rise_on_start: bool = False
     user: str | None = None
     standby: int | bytes | None = None
+    timeout_penalty: int | None = None
+
+    def demotion(self, *, timed_out: bool) -> int | None:
+        """Return the penalty while the check fails, or None if the node is then ineligible.
+
+        :param timed_out: whether it fails only because of timeouts.
+        """
+        if timed_out and self.timeout_penalty is not None:
+            return self.timeout_penalty
+        return self.penalty or None
+
+    @property
+    def can_demote(self) -> bool:
+        """True if the check can give the node a penalty."""
+        return bool(self.penalty or self.timeout_penalty)
 
     @property
     def program(self) -> Program:
@@ -175,7 +192,7 @@ class Check:
     @property
     def unscheduled(self) -> Check:
         """The check without the settings that say when it probes, and how its results count."""
-        once = replace(self, interval=0, rise=0, fall=0, penalty=0)
+        once = replace(self, interval=0, rise=0, fall=0, penalty=0, timeout_penalty=None)
         return replace(once, rise_after=0, fall_after=0, rise_on_start=False)
 
     @property

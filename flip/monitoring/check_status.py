@@ -23,12 +23,18 @@ def checks_of(system: SystemStatus) -> list[NamedCheck]:
             "name": "",
             "kind": "",
             "penalty": 0,
+            "timeout_penalty": None,
             "role": False,
             "silent": False,
             "changes_in": None,
             **check,
         }
     ]
+
+
+def demotion(check: NamedCheck) -> int | None:
+    """Return the penalty of a failing check, or None if it makes the node ineligible."""
+    return check["penalty"] or check.get("timeout_penalty")
 
 
 def title(check: NamedCheck) -> str:

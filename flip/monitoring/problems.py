@@ -12,7 +12,7 @@ from typing import NamedTuple
 from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.config.quorum import OPERATOR
-from flip.monitoring.check_status import checks_of, title
+from flip.monitoring.check_status import checks_of, demotion, title
 from flip.monitoring.status_types import DataStatus, NodeStatus, TroubleFields, legacy_alarms
 from flip.plurals import all_of, portion
 
@@ -360,12 +360,13 @@ def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
             is_standby = check.get("role") and not check.get("silent")
             if check["fit"] is not False or is_standby:
                 continue
-            cost = f" (penalty {check['penalty']})" if check["penalty"] else ""
+            penalty = demotion(check)
+            cost = "" if penalty is None else f" (penalty {penalty})"
             why = f": {check['reason']}" if check["reason"] else ""
             text = f"{name}: the {title(check)} is failing on this node{cost}{why}"
             subject = f"{name}/{check['name']}" if check["name"] else name
             yield Alarm(AlarmCode.CHECK_FAILED, text, subject, name)
-            alarmed = alarmed or not check["penalty"]
+            alarmed = alarmed or penalty is None
         if status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
             text = f"{name}: this node is not eligible: {system['ineligible']}"
             yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name)

@@ -336,6 +336,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
                 "name": one.name,
                 "kind": one.kind,
                 "penalty": one.penalty,
+                "timeout_penalty": one.timeout_penalty if results.timed_out else None,
                 "role": one.role,
                 "silent": results.silent,
                 "changes_in": _time_until(node, results.changes_at(one)),

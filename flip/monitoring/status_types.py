@@ -81,6 +81,7 @@ class NamedCheck(Check):
     name: str  # empty if the system's only check has none
     kind: str  # run, tcp, http or link
     penalty: int  # that applies while it fails; 0 if a failure makes the node unhealthy
+    timeout_penalty: NotRequired[int | None]  # that applies instead now; None if none does
     role: NotRequired[bool]  # passing means primary, and failing means standby unless `silent`
     silent: NotRequired[bool]  # a role check gets no answer
     changes_in: NotRequired[float | None]  # time until `fit` follows the link; None if it has

@@ -16,7 +16,7 @@ from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.host import HostAccess
-from flip.errors import CheckFailed
+from flip.errors import CheckFailed, CheckTimedOut
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
 from flip.reconciler.acquisitions import acquisition, carries_over, outdated
@@ -45,6 +45,7 @@ NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)
 class _FailedCheck(NamedTuple):
     reason: str
     silent: bool = False  # a role check would get no answer
+    timed_out: bool = False
 
 
 FailedChecks = Mapping[tuple[str, Check], _FailedCheck]  # by system and check
@@ -89,7 +90,10 @@ async def foresee(
     unservable = [Unservable(*one[:3]) for one in found.faults]
     for name in after.me.systems:
         decisive = [
-            one for one in untried_checks(before, after.systems[name]) if (name, one) in failed
+            check
+            for check in untried_checks(before, after.systems[name])
+            if (failure := failed.get((name, check)))
+            and check.demotion(timed_out=failure.timed_out) is None
         ]
         unservable += [Unservable(name, "", f"the new {one.title} fails") for one in decisive[:1]]
     return tuple(unservable), _Forecaster(parts, loaded, found, failed).forecast()
@@ -148,10 +152,12 @@ async def _failing_checks(
 
     def note(failure: Failure, key: tuple[str, Check]) -> None:
         if failure.trap(CheckFailed, defer.TimeoutError) is defer.TimeoutError:
-            failed[key] = _FailedCheck(f"no result within {PROBE_LIMIT:g} s", silent=True)
+            reason = f"no result within {PROBE_LIMIT:g} s"
+            failed[key] = _FailedCheck(reason, silent=True, timed_out=True)
         else:
             error = cast(CheckFailed, failure.value)
-            failed[key] = _FailedCheck(error.details, is_unanswered(key[1], error))
+            timed_out = isinstance(error, CheckTimedOut)
+            failed[key] = _FailedCheck(error.details, is_unanswered(key[1], error), timed_out)
 
     origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
@@ -165,7 +171,7 @@ async def _failing_checks(
                 known = frozen[check]
             if known is not None and known.fit is not None:
                 if not known.fit or known.differs_since is not None:  # or about to fail
-                    failed[name, check] = _FailedCheck(known.reason, known.silent)
+                    failed[name, check] = _FailedCheck(known.reason, known.silent, known.timed_out)
             elif check.kind == "link" and found.links is not None:
                 if (problem := found.links.get(check.target, MISSING)) in (MISSING, DOWN):
                     failed[name, check] = _FailedCheck(f"interface {check.target} {problem}")
@@ -284,7 +290,11 @@ class _Forecaster:
         cause, reason = max(
             self._exclusions(system), key=lambda one: one[0].state, default=(None, "")
         )
-        penalty = sum(one.penalty for one in system.checks if (system.name, one) in self._failed)
+        penalty = sum(
+            check.demotion(timed_out=failure.timed_out) or 0
+            for check in system.checks
+            if (failure := self._failed.get((system.name, check)))
+        )
         return EligibilityState.FIT if cause is None else cause.state, penalty, reason
 
     def _exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
@@ -294,7 +304,7 @@ class _Forecaster:
                 yield ExclusionCause.LINK, fault.reason
         for check in system.checks:
             failure = self._failed.get((name, check))
-            if failure is not None and not check.penalty:
+            if failure is not None and check.demotion(timed_out=failure.timed_out) is None:
                 details = f": {failure.reason}" if failure.reason else ""
                 yield self._cause(name, check, failure), f"the {check.title} fails{details}"
             if check.role and (barred := self._reconciler.roles.foresee(self._config, name)):

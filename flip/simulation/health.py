@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from flip.checks.link import LinkProbe
 from flip.config import Check, Config
 from flip.config.values import VERIFY_NAME
-from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
@@ -42,7 +42,8 @@ def affects(faulty: Collection[str], system: str, check: Check) -> bool:
 def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     """Return the best and the worst health that the current faults justify.
 
-    The two differ only while a check flaps, or a pause has frozen its last result.
+    The two differ only while a check flaps, a pause has frozen its last result, or one with a
+    `timeout_penalty` hangs, which leaves the node unhealthy if the check had failed before.
     """
     checks = machine.config.systems[system].checks
     failing = [check for check in checks if _fails(machine, system, check)]
@@ -50,13 +51,20 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     if system in machine.check_faults.paused:
         frozen = [check for check in checks if is_pausable(check)]
         failing, flapping = [one for one in failing if one not in frozen], flapping + frozen
+    for check in checks:
+        hangs = affects(machine.check_faults.hangs, system, check)
+        if hangs and check.timeout_penalty is not None and check in failing:
+            failing.remove(check)
+            flapping.append(check)
     connected = machine.placement.connected(system)
 
     def health(failed: set[Check]) -> TrueHealth:
         unhealthy = not connected or any(not check.penalty for check in failed)
         return TrueHealth(unhealthy, sum(check.penalty for check in failed))
 
-    return health({*failing}), health({*failing, *flapping})
+    worst = health({*failing, *flapping})
+    timeout_penalties = sum(check.timeout_penalty or 0 for check in {*flapping})
+    return health({*failing}), worst._replace(penalty=worst.penalty + timeout_penalties)
 
 
 def is_pausable(check: Check) -> bool:
@@ -178,7 +186,7 @@ class SimulatedProber:
         takes = CHECK_TIME.draw(rng)
         if affects(check_faults.hangs, system, check) or takes > check.timeout:
             takes, fails = check.timeout, True
-            error = NoAnswer
+            error = CheckTimedOut
         if name == VERIFY_NAME:
             fails = not all(map(machine.service_works, _held(machine, system)))
         done: Deferred[None] = Deferred()

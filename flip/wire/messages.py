@@ -29,7 +29,7 @@ Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclu
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
 PEER_PROBES = 1  # the bit of `Record.features` for `ProbeRequest`
 SERVICES = 2  # the bit for `units` and the other settings that came with it
-ROLE_ANSWERS = 4  # the bit for `standby`
+ROLE_ANSWERS = 4  # the bit for `standby` and `timeout_penalty`
 MANUAL_FAILBACK = 8  # the bit for the `failbacks` of a revision
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 

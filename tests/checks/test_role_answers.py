@@ -14,7 +14,7 @@ from flip.checks.check import HealthCheck
 from flip.checks.http import HttpProbe
 from flip.checks.probes import RunProbe
 from flip.checks.tcp import TcpProbe
-from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, NoAnswer, StandbyAnswer
 from flip.programs.call import Hook
 from flip.programs.runner import HookRunner
 from flip.reconciler.eligibility import Eligibility
@@ -49,7 +49,7 @@ class NetworkTests(ProbeCase):
         self.expect(probe, b"is rw, was read-only", None)
         self.expect(probe, b"is read-only, was rw", StandbyAnswer)
         self.expect(probe, b"too many clients", CheckFailed, closes=True)
-        self.expect(probe, b"is ", NoAnswer)
+        self.expect(probe, b"is ", CheckTimedOut)
 
     def test_status_or_body_decides_an_http_check(self):
         for standby, status, body, expected in (
@@ -58,7 +58,7 @@ class NetworkTests(ProbeCase):
             (b"replica", 503, b"replica", StandbyAnswer),
             (b"replica", 200, b"replica", None),
             (b"replica", 503, b"unknown", CheckFailed),
-            (b"replica", 503, b"rep", NoAnswer),
+            (b"replica", 503, b"rep", CheckTimedOut),
         ):
             probe = HttpProbe(self.reactor, check("http", "http://127.0.0.1/", standby=standby))
             response = b"HTTP/1.1 %d X\r\nContent-Length: 7\r\n\r\n%s" % (status, body)
@@ -72,11 +72,12 @@ class ProgramTests(TestCase):
             ("exit 10", 60, StandbyAnswer),
             ("exit 1", 60, CheckFailed),
             ("kill -9 $$", 60, NoAnswer),
-            ("trap 'exit 10' TERM; sleep 60 & wait", 0.2, NoAnswer),
+            ("trap 'exit 10' TERM; sleep 60 & wait", 0.2, CheckTimedOut),
         ):
             settings = replace(check("run", "sh", standby=10), timeout=timeout)
             hook = Hook("sh", ("/bin/sh", "-c", script))
-            probe = RunProbe("a", system(), settings, hook, HookRunner(reactor, os.environ))
+            runner = HookRunner(reactor, os.environ)
+            probe = RunProbe("a", system(), settings, hook, runner, reactor.seconds)
             assert_that(await error_type(probe.look()), equal_to(expected), script)
 
 

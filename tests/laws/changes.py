@@ -228,6 +228,11 @@ def parameters(draft, section):
     return draft.rng.choice(options)
 
 
+def timeout_penalty(draft, check):
+    check.pop("penalty", None)
+    return draft.rng.choice((0, 20))
+
+
 def role(draft, check):
     draft.system["type"] = "failover"
     check.pop("penalty", None)
@@ -333,6 +338,7 @@ GENERATORS = {
         "http": probe("http", "http://127.0.0.1/"),
         "link": probe("link", "eth0"),
         "penalty": one_of(5, 20),
+        "timeout_penalty": timeout_penalty,
         "role": role,
         "standby": standby,
         "user": probe("run", "healthy", "root"),

@@ -168,6 +168,12 @@ class PlacementTests(PredictionCase):
         slow = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
         assert_that(self.preview(slow)["doubts"], has_item(contains_string("no result within 7")))
 
+    def test_timeout_penalty_decides_whether_a_hanging_check_moves_anything(self):
+        self.running()["n1"].check_faults.hangs.add("ip")
+        for penalty, releases in ((0, []), (5, [("d1", "n1", "moved")])):
+            file = with_system(self.file, check=CHECK | {"timeout_penalty": penalty})
+            assert_that(self.releases(file), equal_to(releases))
+
     def test_check_that_fails_everywhere_makes_releases_uncertain(self):
         """The nodes notice one after the other, so resources may move before they stay."""
         world = self.running()

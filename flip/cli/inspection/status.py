@@ -17,7 +17,7 @@ from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.control import client
 from flip.errors import ControlUnavailable
-from flip.monitoring.check_status import checks_of, title
+from flip.monitoring.check_status import checks_of, demotion, title
 from flip.plurals import quantity
 
 if TYPE_CHECKING:
@@ -300,7 +300,8 @@ def _show_systems(status: Status, page: Page) -> None:
             if check["reason"] and check.get("role"):
                 page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
             elif check["reason"]:
-                effect = f"penalty {check['penalty']}" if check["penalty"] else "unhealthy"
+                penalty = demotion(check)
+                effect = "unhealthy" if penalty is None else f"penalty {penalty}"
                 health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
                 if (left := check.get("changes_in")) is not None:
                     health += f", {'fails' if check['fit'] else 'passes'} in {lasted(left)}"

@@ -88,7 +88,7 @@ _SERVICES = AcceptedSettings(
     notify_entry=NOTIFY_ENTRY | {"user"},
 )
 # What the latest generation accepts. When it is released, it moves into `RELEASES`.
-CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby"})
+CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {

@@ -34,12 +34,13 @@ from flip.config.values import VERIFY_NAME, Check
 KINDS = ("run", "tcp", "http", "link")
 TIMING = ("interval", "timeout", "rise", "fall")
 DELAYS = ("rise_after", "fall_after")  # the timing of a link check
+PENALTIES = ("penalty", "timeout_penalty")
 TLS = ("server_name", "ca_file", "verify")
 HEALTH_ONLY = (
     "user",
     "link",
     "name",
-    "penalty",
+    *PENALTIES,
     "rise",
     "rise_on_start",
     "role",
@@ -115,6 +116,14 @@ CHECK = (
         whole(1, MAX_PENALTY),
         None,
         "Makes a failure only demote the node. Healthy nodes with the lowest sum serve.",
+        "none",
+    ),
+    Setting(
+        "timeout_penalty",
+        whole(0, MAX_PENALTY),
+        None,
+        "Makes timeouts only demote the node, or with 0 only warn. Other failures still make it"
+        " unhealthy.",
         "none",
     ),
     Setting(
@@ -314,6 +323,7 @@ def _check(given: Section) -> Check:
         rise_on_start=value("rise_on_start"),
         user=given.get("user"),
         standby=standby.parse(given),
+        timeout_penalty=int(given["timeout_penalty"]) if "timeout_penalty" in given else None,
     )
 
 
@@ -347,7 +357,8 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield from _list_faults(parts, (*path, "check"), given)
         elif given is not None and (*path, "check") not in parts.lost:
             yield from _faults(parts, (*path, "check"), given)
-        if any("penalty" in one for one in (given if isinstance(given, list) else [given or {}])):
+        sections = given if isinstance(given, list) else [given or {}]
+        if any(section.get(setting) for section in sections for setting in PENALTIES):
             room, before = room - penalty_size(name), room
             if room < 0 <= before:
                 message = "too many systems have penalties; shorten their names, or merge systems"
@@ -445,7 +456,7 @@ def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[Validat
     reasons: dict[str, str] = {}
     if kind == "link":
         reason = "not allowed in a link check, which follows kernel events"
-        reasons |= dict.fromkeys((*TIMING, "expect"), reason)
+        reasons |= dict.fromkeys((*TIMING, "expect", "timeout_penalty"), reason)
         reasons |= {one: f'{reason} and has "{one}_after" instead' for one in ("rise", "fall")}
         if given.get("role"):
             reasons["role"] = "not allowed in a link check, which cannot tell the primary"
@@ -455,6 +466,9 @@ def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[Validat
         reasons |= dict.fromkeys(DELAYS, "allowed only in a link check")
         if given.get("role"):
             reasons["penalty"] = 'not allowed with "role", because a standby never serves'
+            reasons["timeout_penalty"] = 'not allowed with "role", where a timeout moves nothing'
+        elif "penalty" in given:
+            reasons["timeout_penalty"] = 'not allowed with "penalty", which also covers timeouts'
         if given.get("role") and given.get("rise_on_start"):
             reasons["rise_on_start"] = 'not allowed with "role", because a role is never assumed'
     if kind != "run":

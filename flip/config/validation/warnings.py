@@ -414,7 +414,7 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     penalties = sum(
         penalty_size(name)
         for name, system in config.systems.items()
-        if any(check.penalty for check in system.checks)
+        if any(check.can_demote for check in system.checks)
     )
     needed = RECORD_SIZE + 5 * id + names + penalties
     if needed > config.max_packet:
