@@ -63,6 +63,41 @@ class StoppingTests(ScriptCase):
         systems = self.convert(*(one + instance(**SECOND) for one in files)).systems
         assert_that(systems["W"].settings["check"], equal_to(systems["V"].settings["check"]))
 
+    def test_timeout_costs_only_a_weight_that_moves_the_addresses(self):
+        for weight, tracking_penalty, other_penalty in (
+            ("", None, None),
+            ("weight 2", 0, 0),
+            ("weight -50", 50, 0),
+            ("weight 50", 50, 0),
+            ("weight -50 reverse", 0, 0),
+        ):
+            files = tracking(self.script(self.FAILING), weight)
+            systems = self.convert(*(file + instance(**SECOND) for file in files)).systems
+            for name, penalty in (("V", tracking_penalty), ("W", other_penalty)):
+                (check,) = systems[name].settings["check"]
+                assert_that(check.get("timeout_penalty"), equal_to(penalty), weight)
+                assert_that(systems[name].settings, has_entries(all_unfit="release"))
+            self.assert_reported("Slow scripts (a.conf:2; b.conf:2)")
+
+    def test_sync_group_runs_it_once_with_the_strictest_entry(self):
+        group = "vrrp_sync_group G {;group {;V;W;};sync_group_tracking_weight;};"
+        files = tracking(self.script(self.FAILING), "weight -50")
+        for lines, tolerant in (("", True), ("track_script {;chk weight 0;}", False)):
+            more = instance(lines, **SECOND) + group
+            (check,) = self.system(*(file + more for file in files))["check"]
+            assert_that("timeout_penalty" in check, equal_to(tolerant))
+
+    def test_script_that_stops_only_one_node_does_not_share_a_check(self):
+        plain = tracking("/c", "weight -50")[0]
+        stopping = tracking(self.script(self.FAILING), "weight -50")[1]
+        first, second = self.system(plain, stopping)["check"]
+        assert_that(first, has_entries(penalty=50))
+        assert_that(second, has_entries(timeout_penalty=50))
+
+    def test_fall_is_reported_to_delay_the_failover(self):
+        self.system(*tracking(self.script(self.FAILING), "fall 3"))
+        self.assert_reported("flip waits for 3 failures")
+
     def test_ineffective_weight_drops_no_script(self):
         named = "/bin/sh -c 'pidof web || rm /run/keepalived.pid'"
         for script in (self.script("pidof web"), "/nowhere/check", "systemctl restart web", named):
@@ -240,6 +275,34 @@ class DelayTests(ConversionCase):
     def test_weight_is_reported_to_act_sooner(self):
         self.system(*tracking("/c", "weight -50"))
         self.assert_reported("Short failures (a.conf:")
+
+    def test_slow_scripts_are_reported_where_they_differ(self):
+        self.system(*tracking("/c", "weight -50 reverse;timeout 3;fall 2"))
+        self.assert_reported("because of reverse", "never runs a check twice")
+
+    def process(self, lines):
+        return halves("track_process { p }", top=f"vrrp_track_process p {{;process x;{lines};}};")
+
+    def test_polls_of_a_process_outlast_its_delays(self):
+        for lines, interval, rise, fall in (
+            ("", 1000, 1, 1),
+            ("delay 8", 1000, 1, 9),
+            ("terminate_delay 0.5", 1000, 1, 2),
+            ("delay 8;terminate_delay 2", 1000, 1, 3),
+            ("terminate_delay 2;delay 8;delay 0", 1000, 1, 9),
+            ("delay 3600", 4000, 1, 901),
+            ("fork_delay 5", 1000, 1, 1),
+            ("delay 8;fork_delay 5;quorum 2", 1000, 6, 9),
+            ("delay 8;quorum_max 0", 1000, 9, 1),
+            ("delay 8;weight -50 reverse", 1000, 9, 1),
+        ):
+            (check,) = self.system(*self.process(lines))["check"]
+            expected = has_entries(interval=interval, timeout=30_000, rise=rise, fall=fall)
+            assert_that(check, expected, lines)
+
+    def test_malformed_process_delay_is_refused(self):
+        for line in ("delay", "delay soon", "fork_delay -1", "terminate_delay 3601"):
+            assert_that(self.refusal(*self.process(line)), contains_string("a.conf:3: "))
 
     def test_init_fail_becomes_rise_on_start(self):
         (check,) = self.system(*tracking("/c", "init_fail;rise 3"))["check"]

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from flip.importer import syntax
-from flip.importer.keepalived import health, matching, reading, units
+from flip.importer.keepalived import health, matching, reading, script_timing, units
 from flip.importer.keepalived.addressing import add_addresses
 from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
@@ -200,6 +200,8 @@ def _system(
     checks = health.checks(ledger, plan, tracked, ranking)
     if checks:
         settings["check"] = [*checks.values()]
+    for name, check in checks.items():
+        script_timing.report(ledger, check, tracked[name].values())
     penalized = [check for check in checks.values() if "penalty" in check]
     if penalized:
         system.comments["check",] = 'A failed check with a "penalty" only demotes the node.'

@@ -56,8 +56,11 @@ def _own_trackers(
     """Return a node's trackers, without repetitions and those that flip makes pointless."""
     watched = plan.watched(node)
     kept: list[Tracker] = []
-    for one in plan.trackers(node):
-        tracker = replace(one, weight=0, reverse=False) if one.stops else one
+    stopping = _stopping_scripts(plan.trackers(node))
+    for entry in plan.trackers(node):
+        tracker = entry
+        if entry.stops:
+            tracker = replace(stopping[entry.name], directive=entry.directive)
         run = tracker.check.get("run", ())
         if tracker.check.get("link") in watched and not tracker.reverse:
             ledger.converted(tracker.directive, "flip watches the interfaces of the addresses")
@@ -85,6 +88,22 @@ def _own_trackers(
     return kept
 
 
+def _stopping_scripts(trackers: Iterable[Tracker]) -> dict[str, Tracker]:
+    """Return the strictest entry of each script that stops keepalived, so that it runs once."""
+    entries = [
+        replace(
+            tracker,
+            weight=0 if tracker.reverse else tracker.weight,
+            reverse=False,
+            tolerates_timeout=tracker.tolerates_timeout or bool(tracker.weight),
+        )
+        for tracker in trackers
+        if tracker.stops
+    ]
+    entries.sort(key=lambda entry: (not entry.tolerates_timeout, abs(entry.weight)))
+    return {entry.name: entry for entry in entries}
+
+
 def _without_lines(tracker: Tracker) -> tuple[object, ...]:
     return tracker.name, tracker.check, tracker.weight, tracker.reverse
 
@@ -95,10 +114,16 @@ def _first(trackers: Tracked) -> Tracker:
 
 def _is_compatible(trackers: Tracked, new: Tracker) -> bool:
     """Return whether one check can stand for both, apart from what it probes."""
-    one, other = (
-        (_timing(it.check), bool(it.weight), it.reverse) for it in (_first(trackers), new)
-    )
-    return one == other
+    known = _first(trackers)
+    same_effect = (_penalty_setting(known), known.reverse) == (_penalty_setting(new), new.reverse)
+    return same_effect and _timing(known.check) == _timing(new.check)
+
+
+def _penalty_setting(tracker: Tracker) -> str | None:
+    """Return the setting that stands for a tracker's weight; None if any failure means FAULT."""
+    if tracker.tolerates_timeout:
+        return "timeout_penalty"
+    return "penalty" if tracker.weight else None
 
 
 def _is_counterpart(other: Tracker, new: Tracker, own: Iterable[Tracker]) -> bool:
@@ -121,8 +146,11 @@ def checks(
     for name, trackers in found.items():
         check = {"name": name, **_probe(ledger, plan, trackers)}
         check |= _delays(ledger, plan, trackers, check)
-        if _first(trackers).weight:
-            check["penalty"] = ranking.penalty(name)
+        setting = _penalty_setting(_first(trackers))
+        if setting == "timeout_penalty" and name not in effective:
+            check[setting] = 0
+        elif setting:
+            check[setting] = ranking.penalty(name)
         ineffective = "penalty" in check and name not in effective
         if ineffective and not all(tracker.only_probes for tracker in trackers.values()):
             ledger.difference(
@@ -143,14 +171,15 @@ def checks(
                 )
             continue
         result[name] = check
-        if len({abs(tracker.weight) for tracker in trackers.values()}) > 1:
+        weights = {abs(tracker.weight) for tracker in trackers.values()}
+        if setting and check[setting] and len(weights) > 1:
             ledger.difference(
                 "weights that differ between the nodes",
-                f"All nodes share one penalty, the largest of these weights: {check['penalty']}.",
+                f"All nodes share one penalty, the largest of these weights: {check[setting]}.",
                 *(tracker.directive for tracker in trackers.values()),
             )
         for tracker in trackers.values():
-            penalty = f" with penalty {check['penalty']}" if "penalty" in check else ""
+            penalty = f" with {setting} {check[setting]}" if setting else ""
             ledger.converted(tracker.directive, f'"check"{penalty}')
             for line in tracker.lines:
                 ledger.converted(line, '"check"')

@@ -151,6 +151,10 @@ class Block:
             self._require_block(one)
         return taken
 
+    def settings(self, *keywords: str, values: int = 1) -> list[Directive]:
+        """Take every occurrence of settings that need this many values, in file order."""
+        return [line for line in self.take(*keywords) if self._is_setting(line, values)]
+
     def last(
         self, *keywords: str, values: int = 1, first: bool = False, preferred: str = ""
     ) -> Directive | None:
@@ -160,7 +164,7 @@ class Block:
         :param first: whether the first one counts instead.
         :param preferred: a value that counts wherever it stands.
         """
-        found = [one for one in self.take(*keywords) if self._is_setting(one, values)]
+        found = self.settings(*keywords, values=values)
         if not found:
             return None
         winners = (at for at, one in enumerate(found) if one.words[1:2] == (preferred,))

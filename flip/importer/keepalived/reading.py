@@ -187,7 +187,12 @@ class _NodeReader:
                 election = one.election
                 delays[one.link.interface] = delay.limited(election.interval, election.missed)
         tracked = [(*it.trackers, *(it.group.trackers if it.group else ())) for it in instances]
-        stopping = {it.name: replace(it, weight=0) for own in tracked for it in own if it.stops}
+        scripts = [tracker for own in tracked for tracker in own if tracker.stops]
+        weighted = {script.name for script in scripts if script.weight}
+        stopping = {
+            script.name: replace(script, weight=0, tolerates_timeout=script.name in weighted)
+            for script in scripts
+        }
         for at, (one, own) in enumerate(zip(instances, tracked, strict=True)):
             names = {it.name for it in own if it.stops}
             added = (it for name, it in stopping.items() if name not in names)

@@ -117,9 +117,10 @@ class ScriptConversion:
         if tracker.stops:
             ledger.difference(
                 AFTER_CHECK,
-                "This script stops keepalived, so its failure moves the addresses of all instances,"
-                " whatever its weight. In flip the node serves again when the check passes;"
-                " keepalived stayed down until it was started.",
+                "This script stops keepalived, so any exit status other than 0 releases the"
+                " addresses of all instances, whatever its weight, and even if no other node can"
+                " serve. In flip the node serves again when the check passes; keepalived stayed"
+                " down until it was started.",
                 line,
             )
         if found.unread:

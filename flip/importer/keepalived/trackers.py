@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from flip.importer import script_effects, script_review
-from flip.importer.keepalived import corrections, vocabulary
+from flip.importer.keepalived import corrections, process_delays, vocabulary
 from flip.importer.keepalived.ledger import Block, Ledger, quoted
 from flip.importer.keepalived.probes import SHELL, literal, pgrep, probe
 from flip.importer.source import ImportRefused
@@ -45,6 +45,7 @@ class Tracker:
     :ivar lines: the directives that the check replaces.
     :ivar stops: whether its script causes a failover by stopping keepalived.
     :ivar only_probes: whether it is known to have no effect besides its result.
+    :ivar tolerates_timeout: whether its script `stops`, but a timeout costs at most the weight.
     """
 
     name: str
@@ -56,6 +57,7 @@ class Tracker:
     command: Command | None = None
     stops: bool = False
     only_probes: bool = True
+    tolerates_timeout: bool = False
 
     @property
     def bonus(self) -> int:
@@ -159,6 +161,7 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     full, match = block.last("full_command", values=0), block.last("param_match", values=0)
     forbidden = any(one.words[:2] == ("quorum_max", "0") for one in directive.block or ())
     limit = block.last("quorum_max", preferred="0") if forbidden else None
+    timing, delays = process_delays.read(ledger, block, forbidden=forbidden)
     block.finish(vocabulary.PROCESS)
     if process is None:
         ledger.refuse(directive.location, "this block has no process; add one or remove it")
@@ -171,8 +174,9 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
         run = ["pgrep", "-f", f"^{literal(' '.join(process.words[1:]))}{end}"]
     if forbidden:  # only status 1 means that no process matches
         run = [SHELL, "-c", '"$@"; test $? = 1', "absent", *run]
-    tracker = Tracker(directive.words[1], directive, {"run": run, "rise": 1, "fall": 1})
-    return _defined(ledger, tracker, weight, (directive, process, weight, full, match, limit))
+    tracker = Tracker(directive.words[1], directive, {"run": run, **timing})
+    lines = (directive, process, weight, full, match, limit, *delays)
+    return _defined(ledger, tracker, weight, lines)
 
 
 def _defined(

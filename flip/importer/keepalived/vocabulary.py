@@ -223,10 +223,6 @@ INSTANCE: Vocabulary = {
 
 PROCESS: Vocabulary = {
     **_unsupported(
-        "fork_delay terminate_delay delay",
-        'The check reacts to its first result. To delay it, raise its "rise" and "fall".',
-    ),
-    **_unsupported(
         "quorum quorum_max",
         "The check passes with any number of processes. To count them, replace it with a script.",
     ),

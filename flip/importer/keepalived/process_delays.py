@@ -1,0 +1,69 @@
+"""Reading of the delays of a `vrrp_track_process`, which become the timing of its check.
+
+keepalived starts `terminate_delay` when a process exits, and `fork_delay` only when a matching
+process forks. The first process that matches does so by an exec, and therefore counts at once.
+"""
+
+from __future__ import annotations
+
+import math
+
+from flip.importer.keepalived.ledger import Block, Ledger
+from flip.importer.syntax import Directive
+
+LONGEST = 3600  # seconds
+MOST_POLLS = 1000  # the limit of `rise` and `fall`
+# Milliseconds. keepalived has no timeout here, and a busy host must not look like a dead process.
+POLL_TIMEOUT = 30_000
+
+
+def read(
+    ledger: Ledger, block: Block, *, forbidden: bool
+) -> tuple[dict[str, int], list[Directive]]:
+    """Take the delays, and return the check's timing with the lines that determine it.
+
+    :param forbidden: whether the check passes only while the process is absent.
+    """
+    delays = _take(ledger, block)
+    needs_fork = not forbidden and _has_quorum(block)
+    if "fork_delay" in delays and not needs_fork:
+        _, line = delays.pop("fork_delay")
+        ledger.difference(
+            "fork delays",
+            "keepalived delays only a fork that completes a quorum above 1. A process that is"
+            " started counts at once, as it does in flip. To delay the move back, set"
+            ' "failback": {"after": ...}.',
+            line,
+        )
+    interval = max((math.ceil(delay / (MOST_POLLS - 1)) for delay, _ in delays.values()), default=1)
+    timing = {"interval": interval * 1000, "timeout": POLL_TIMEOUT, "rise": 1, "fall": 1}
+    for keyword, (delay, line) in delays.items():
+        setting = "rise" if forbidden or keyword == "fork_delay" else "fall"
+        # The first poll can come right after the change, and the last must not come too early.
+        timing[setting] = math.ceil(delay / interval) + 1
+        ledger.difference(
+            "process delays",
+            f'flip polls every {interval} s, and counts the delay with "fall" or "rise". It never'
+            f" reacts sooner than keepalived, but up to {2 * interval} s later. It can miss a"
+            " process that runs only between two polls.",
+            line,
+        )
+    return timing, [line for _, line in delays.values()]
+
+
+def _take(ledger: Ledger, block: Block) -> dict[str, tuple[float, Directive]]:
+    """Return the seconds and the line of each delay. `delay` sets both, and the last line wins."""
+    both = ("fork_delay", "terminate_delay")
+    delays = {}
+    for line in block.settings("delay", *both):
+        ledger.not_needed(line, "it has no effect in keepalived")
+        if seconds := ledger.number(line, line.words[1], 0, LONGEST, whole=False):
+            for keyword in both if line.keyword == "delay" else (line.keyword,):
+                delays[keyword] = seconds, line
+    return delays
+
+
+def _has_quorum(block: Block) -> bool:
+    """Return whether more than one process must run."""
+    quorums = [line.words[1:2] for line in block.remaining if line.keyword == "quorum"]
+    return bool(quorums) and quorums[-1] not in ((), ("0",), ("1",))
