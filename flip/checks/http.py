@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 from urllib.parse import urlsplit
 
-from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import wrapClientTLS
 from twisted.internet.error import ConnectionClosed
 from twisted.internet.interfaces import (
@@ -28,6 +28,7 @@ from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 import flip
+from flip.checks.authorities import Authorities
 from flip.checks.tcp import check_error, described, endpoint, quiet, within
 from flip.config import Check
 from flip.config.redaction import redact_urls
@@ -35,6 +36,8 @@ from flip.errors import CheckFailed, StandbyAnswer
 from flip.unexpected import UnexpectedErrors
 
 if TYPE_CHECKING:
+    from OpenSSL import SSL
+
     from flip.checks.tls import TlsClient
 
 LONGEST_BODY = 65536  # bytes of the body that are read so that the connection closes cleanly
@@ -44,7 +47,7 @@ LIFETIME = 2  # maximum connection lifetime, in multiples of the check's timeout
 class HttpProbe:
     """Sends a GET request and checks the status; redirects are not followed.
 
-    :param reactor: provides IReactorTCP, IReactorTime and name resolution.
+    :param reactor: provides IReactorTCP, IReactorTime, IReactorFromThreads and name resolution.
     :param base: the directory against which the check's `ca_file` is resolved.
     """
 
@@ -53,6 +56,8 @@ class HttpProbe:
         self._check = check
         self._redacted_url = redact_urls(check.target)
         self._ca_file = None if check.ca_file is None else base / check.ca_file
+        source = f"ca_file {self._ca_file}" if self._ca_file else "the system's authorities"
+        self._authorities = Authorities(reactor, self._load_context, source)
         self._errors = UnexpectedErrors("loading TLS", CheckFailed)
         self._headers = Headers({"User-Agent": [f"flip/{flip.__version__}"]})
         if check.host is not None:
@@ -60,9 +65,9 @@ class HttpProbe:
 
     def look(self) -> Deferred[None]:
         """Probe once; fail with `CheckFailed` on a connection error, timeout or wrong status."""
-        return maybeDeferred(self._tls).addCallbacks(self._request, self._failed)
+        return Deferred.fromCoroutine(self._tls()).addCallbacks(self._request, self._failed)
 
-    def _tls(self) -> TlsClient | None:
+    async def _tls(self) -> TlsClient | None:
         """Prepare TLS for one request, so that a renewed `ca_file` takes effect."""
         check = self._check
         if not check.uses_tls:
@@ -71,7 +76,14 @@ class HttpProbe:
         with self._errors.converted():
             from flip.checks.tls import TlsClient
 
-            return TlsClient(check.server_name or named or "", self._ca_file, verify=check.verify)
+            context = await self._authorities.current(check.timeout) if check.verify else None
+            name = check.server_name or named or ""
+            return TlsClient(name, self._ca_file, verify=check.verify, context=context)
+
+    def _load_context(self) -> SSL.Context:
+        from flip.checks.tls import load_context
+
+        return load_context(self._ca_file)
 
     def _request(self, tls: TlsClient | None) -> Deferred[None]:
         endpoints = _Endpoints(self._reactor, LIFETIME * self._check.timeout, tls)

@@ -5,6 +5,7 @@ Imported on demand, because OpenSSL needs several megabytes.
 
 from __future__ import annotations
 
+import errno
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from flip.config.locations import printable, shown
-from flip.errors import CheckFailed
+from flip.errors import CheckFailed, NoAnswer
 from flip.log import few
 
 # OpenSSL's X509_V_ERR_ codes.
@@ -27,6 +28,7 @@ NOT_YET_VALID, EXPIRED, SELF_SIGNED = 9, 10, 18
 UNKNOWN_ISSUER = (2, 19, 20, 21)
 # OpenSSL's reasons, which vary by version, when the first bytes received are not a TLS record.
 NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
+DISK_FAULTS = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ETIMEDOUT)
 
 
 @implementer(IOpenSSLClientConnectionCreator)
@@ -37,21 +39,26 @@ class TlsClient:
 
     :param name: the host name or IP address to request and to verify.
     :param ca_file: the trusted authorities; None selects those of the operating system.
+    :param context: the result of `load_context`. Without it, a client that verifies blocks.
     :raises CheckFailed: `ca_file` cannot be used.
     """
 
-    def __init__(self, name: str, ca_file: Path | None, *, verify: bool) -> None:
+    def __init__(
+        self, name: str, ca_file: Path | None, *, verify: bool, context: SSL.Context | None = None
+    ) -> None:
         self._name = name.strip("[]").rstrip(".")
         self._is_address = isIPAddress(self._name) or isIPv6Address(self._name)
         self._rejection: str | None = None
-        self._context: SSL.Context = CertificateOptions().getContext()
-        if verify:
-            _trust(self._context, ca_file)
-            self._context.set_verify(SSL.VERIFY_PEER, self._verify)
+        self._verifies = verify
+        if context is None:
+            context = load_context(ca_file) if verify else CertificateOptions().getContext()
+        self._context: SSL.Context = context
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """Create the connection; SNI does not allow IP addresses."""
         connection = SSL.Connection(self._context, None)
+        if self._verifies:
+            connection.set_verify(SSL.VERIFY_PEER, self._verify)
         if not self._is_address:
             connection.set_tlsext_host_name(self._name.encode("ascii"))
         return connection
@@ -90,19 +97,26 @@ class TlsClient:
         return None
 
 
-def _trust(context: SSL.Context, ca_file: Path | None) -> None:
+def load_context(ca_file: Path | None) -> SSL.Context:
+    """Return a context that trusts a file's authorities, or the operating system's. It blocks.
+
+    :raises CheckFailed: `ca_file` cannot be used; a `NoAnswer` if its disk is the cause.
+    """
+    context: SSL.Context = CertificateOptions().getContext()
     if ca_file is None:
         context.set_default_verify_paths()
-        return
+        return context
     try:
         if not ca_file.is_file():  # opening a FIFO would block
             raise CheckFailed(f"ca_file {ca_file} does not exist or is not a regular file")
-        ca_file.open("rb").close()  # OpenSSL does not tell why it cannot read a file
+        ca_file.read_bytes()  # OpenSSL does not tell why it cannot read a file
         context.load_verify_locations(str(ca_file))
     except OSError as error:
-        raise CheckFailed(f"ca_file {ca_file}: {error.strerror}") from error
+        kind = NoAnswer if error.errno in DISK_FAULTS else CheckFailed
+        raise kind(f"ca_file {ca_file}: {error.strerror}") from error
     except SSL.Error as error:
         raise CheckFailed(f"ca_file {ca_file} has no certificate in PEM format") from error
+    return context
 
 
 def _invalid(certificate: x509.Certificate, code: int, depth: int) -> str:

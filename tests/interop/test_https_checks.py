@@ -1,16 +1,19 @@
 """HTTPS checks against a real server that uses the standard library's TLS."""
 
+import errno
 import ssl
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from importlib.util import find_spec
 from pathlib import Path
-from threading import Thread
+from threading import Event, Thread, current_thread, main_thread
+from unittest import mock
 
 from hamcrest import assert_that, contains_string, equal_to, matches_regexp, none
 from twisted.internet import reactor
 from twisted.internet.tcp import Client
 from twisted.trial.unittest import TestCase
 
+from flip.checks import authorities
 from flip.checks.http import HttpProbe
 from flip.config import Check
 from flip.errors import CheckFailed
@@ -50,6 +53,7 @@ class HttpsCheckTests(TestCase):
         self.folder.mkdir()
         self.ca = write_pem(self.folder / "ca.pem", "Test CA")
         self.requested = []
+        self.probes = {}
 
     def serve(self, page=Page, **certificate):
         self.server = server = HTTPServer(("127.0.0.1", 0), page)
@@ -70,7 +74,7 @@ class HttpsCheckTests(TestCase):
         check = Check("http", url, 200, 1.0, TIMEOUT, 1, 1, **{"ca_file": "ca.pem", **settings})
         timers = set(reactor.getDelayedCalls())
         try:
-            await HttpProbe(reactor, check, self.folder).look()
+            await self.probes.setdefault(check, HttpProbe(reactor, check, self.folder)).look()
         except CheckFailed as error:
             return error.details
         finally:
@@ -133,3 +137,32 @@ class HttpsCheckTests(TestCase):
         (self.folder / "text").write_text("no certificate")
         assert_that(await self.reason(ca_file="text"), contains_string("has no certificate in PEM"))
         assert_that(await self.reason(ca_file="gone"), contains_string("gone does not exist"))
+
+    async def test_replaced_ca_file_takes_effect_at_the_next_probe(self):
+        self.patch(authorities, "PATIENCE", TIMEOUT)
+        self.serve()
+        assert_that(await self.reason(), none())
+        write_pem(self.folder / "ca.pem", "Other CA")
+        assert_that(await self.reason(), contains_string("unknown CA"))
+
+    async def test_failed_disk_changes_no_result(self):
+        self.serve()
+        for error in (None, OSError(errno.EIO, "Input/output error")):
+            with mock.patch.object(Path, "read_bytes", side_effect=error):
+                assert_that(await self.reason(), none())
+                assert_that(await self.reason(host=NAME), contains_string(f"not {NAME}; set"))
+
+    async def test_hung_disk_neither_blocks_nor_fails_the_probe(self):
+        self.patch(authorities, "PATIENCE", 0.05)
+        self.serve()
+        assert_that(await self.reason(), none())
+        thawed = Event()
+        self.addCleanup(thawed.set)
+
+        def hang(path):
+            assert current_thread() is not main_thread()
+            thawed.wait()
+
+        with mock.patch.object(Path, "read_bytes", hang):
+            for _ in range(2):
+                assert_that(await self.reason(), none())
