@@ -7,7 +7,6 @@ nor fails the check: the probe uses the authorities that were read last.
 from __future__ import annotations
 
 import atexit
-import time
 from collections.abc import Callable
 from threading import Thread
 from typing import Any, Generic, TypeVar
@@ -109,6 +108,5 @@ class Authorities(Generic[T]):
 @atexit.register
 def _finish_reads() -> None:
     """Let running reads end, because OpenSSL frees the state that they use when a process exits."""
-    deadline = time.monotonic() + PATIENCE
     for thread in _threads.values():
-        thread.join(deadline - time.monotonic())
+        thread.join(PATIENCE / len(_threads))
