@@ -76,7 +76,7 @@ test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topolo
 test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.manager_scenarios
 
-test-import: $(STAMP)  ## `flip import` against the real keepalived, on generated files (root; about 8 minutes)
+test-import: $(STAMP)  ## `flip import` against the real keepalived, on generated files and timed faults (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m tests.differential
 
 test-kernel: $(STAMP)  ## a bond, a VLAN and a VRF, on this kernel or through KERNEL_WRAPPER (root)

@@ -135,9 +135,18 @@ def _watches(instances, system):
                 values = [getattr(it, name) for it in same]
                 if getattr(watch, name) not in values and (name != "user" or needs_user):
                     yield f"script {name}", f"{watch} became {values}", *about
+        elif not any(_outlasts(polled, watch.debounce) for polled in same):
+            yield "process delays", f"{watch} became {same}", *about
     for watch in system.watches:
         if not any(it[:3:2] == watch[:3:2] and (watch.weight or not it.weight) for it in old):
             yield "new check", f"only flip has {watch}", [watch.name]
+
+
+def _outlasts(polled, delays):
+    """Return whether a check's series of polls span the delays, by less than one more interval."""
+    interval, _ = polled.timing
+    spans = [(polls - 1) * interval for polls in reversed(polled.streaks)]
+    return all(0 <= span - delay < interval for span, delay in zip(spans, delays, strict=True))
 
 
 def _notify(instances, system):

@@ -199,7 +199,10 @@ def _watches(instance, sections):
             elif kind == "VRRP Track process":
                 probe, block = ("process", _value(body, "Process")), f"vrrp_track_process {name}"
                 quorum = int(_number(body, "Min processes"))
-                yield Watch(probe, weight, reverse, quorum=quorum, block=block)
+                down = float(_value(body, "Terminate delay").removesuffix("s"))
+                up = float(_value(body, "Fork delay").removesuffix("s"))
+                debounce = down, up if quorum > 1 else 0  # as the timed comparison shows
+                yield Watch(probe, weight, reverse, quorum=quorum, debounce=debounce, block=block)
             else:
                 base = re.search(r"underlying interface = (\w+)", body)
                 link = base[1] if base else name

@@ -34,7 +34,7 @@ class Case:
     :ivar mistaken: the heads of the blocks that have a mistake.
     """
 
-    seed: int
+    seed: int | str
     directory: Path
     files: dict[str, Path]
     lines: dict[tuple[str, int], tuple[str, str]]
@@ -46,7 +46,7 @@ def generate(seed, directory, *, live=False):
     """Write the files of a seed.
 
     :param live: use only timers that a test can wait for, and no process checks, because
-        keepalived gets no process events in a network namespace.
+        keepalived gets no process events if it is started in a network namespace.
     """
     directory.mkdir(mode=0o755)
     for name in (*SCRIPTS, "notify_all"):
@@ -66,6 +66,16 @@ def generate(seed, directory, *, live=False):
             _write(case, path.with_suffix(".d") / "instances.conf", lines[at:])
             lines[at:] = [("", f"include {path.stem}.d/*.conf")]
         _write(case, path, lines)
+    return case
+
+
+def write_pair(name, directory, blocks):
+    """Write the files of the hosts a and b from given blocks; `name` stands for the seed."""
+    case = Case(name, directory, {}, {}, set(), script_users=False)
+    for id in "ab":
+        case.files[id] = directory / f"{id}.conf"
+        lines = [(block.head, text) for block in blocks for text in _render(block, id)]
+        _write(case, case.files[id], lines)
     return case
 
 
@@ -160,7 +170,8 @@ class _Author:
 
     def process(self):
         self.defined["track_process"].append("proxy")
-        lines = self.some((0.4, self.weight()), (0.1, "quorum 1"), (0.1, "delay 2"))
+        lines = self.some((0.4, self.weight()), (0.1, "quorum 1"), (0.4, "delay 2"))
+        lines += self.some((0.3, "terminate_delay 7.5"), (0.3, "fork_delay 4"))
         return Block("vrrp_track_process proxy", ["process proxyd", *lines])
 
     def weight(self):

@@ -23,7 +23,7 @@ class Watch(NamedTuple):
     :ivar streaks: the results that it takes to go up, and down.
     :ivar user: the user and group IDs of a program; None for flip's own.
     :ivar quorum: the number of processes that must run.
-    :ivar debounce: the seconds for which a link must be down, and up, before that counts.
+    :ivar debounce: the seconds for which a link or process must be down, and up, to count as such.
     :ivar block: the block that defines it in keepalived's file.
     """
 

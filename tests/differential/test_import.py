@@ -5,13 +5,16 @@ from copy import deepcopy
 from hamcrest import assert_that, empty, equal_to, has_item
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.differential import scenarios
 from tests.differential.comparison import Difference, differences
 from tests.differential.generator import generate
 from tests.differential.imported import Note
+from tests.differential.timed import Reaction, deviation
 from tests.differential.verdict import (
     Tally,
     compare_live,
     compare_settings,
+    compare_timed,
     dumps_of,
     is_named,
     workspace,
@@ -50,6 +53,10 @@ class DifferentialTests(SynchronousTestCase):
     def test_live_owners_differ_only_as_reported(self):
         assert_that(compare_live(self.directory, 1, converging=True).faults, empty())
 
+    def test_slow_stopping_script_releases_the_vip_only_when_it_fails(self):
+        tally = compare_timed(self.directory, [scenarios.SAMPLE], converging=True)
+        assert_that(tally.faults, empty())
+
     def test_no_note_of_the_report_excuses_a_damaged_import(self):
         imported, dumps = self.plain_case()
         for kind, damage in DAMAGE.items():
@@ -84,3 +91,14 @@ class ExcuseTests(SynchronousTestCase):
             (Note("owner after a crash", "", ((here, "web weight -20"),)), False),
         ):
             assert_that(is_named(found, [note]), equal_to(named), str(note))
+
+    def test_a_known_difference_in_time_excuses_no_other(self):
+        for reaction, kind in (
+            (Reaction("a", 11), None),
+            (Reaction("a", 8), "sooner return"),
+            (Reaction("a", 1), "premature"),
+            (Reaction("a", 16), "later"),
+            (Reaction("a"), "missed"),
+            (Reaction("", 12), "owner"),
+        ):
+            assert_that(deviation(scenarios.RECOVERY, Reaction("a", 12), reaction), equal_to(kind))

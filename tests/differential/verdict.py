@@ -12,6 +12,7 @@ from tests.differential import dump, live
 from tests.differential.comparison import Difference, differences
 from tests.differential.generator import generate
 from tests.differential.imported import Refused, cited, run_import
+from tests.differential.timed import TimedComparison
 
 HEAD, TRACKED = "^vrrp_(instance|sync_group) ", "^{}( |$)"
 USER = "^script user|^scripts that (may )?need their user"
@@ -37,6 +38,14 @@ NAMED_BY = {
     "owner without the untracked link": [("^owner after a failed link", "^dont_track_primary")],
     "owner with weights": [("^owner after a failed check", TRACKED)],
     "owner with uneven preemption": [UNEVEN],
+    "owner with reverse": [("^slow scripts: .*because of reverse", "^script ")],
+    "owner after a stop": [("^owner after a failed check: .*serves again", "^script ")],
+    "sooner return": [("^failback time", HEAD)],
+    "sooner weight": [("^short failures: .*three advertisements", TRACKED)],
+    "sooner timeout": [("^slow scripts: .*three advertisements", "^script ")],
+    "later result": [("^slow scripts: .*never runs a check twice", "^script ")],
+    "later stop": [("^short failures: .*in a single run", "^script ")],
+    "missed absence": [("^process checks: .*can miss", TRACKED)],
 }
 
 
@@ -142,11 +151,29 @@ def compare_live(directory, count, first=0, parallel=1, *, converging=False):
                     runs.append((case, imported, run))
             if len(runs) == count:
                 break
+    _add_runs(tally, runs)
+    if len(runs) < count:
+        tally.faults.append(f"only {len(runs)} cases suit a live comparison")
+    return tally
+
+
+def compare_timed(directory, scenarios, parallel=1, *, converging=False):
+    """Run the imports of scenarios beside keepalived; see `TimedComparison.run`."""
+    tally = Tally()
+    runs = []
+    with ThreadPoolExecutor(parallel) as pool:
+        for number, scenario in enumerate(scenarios):
+            comparison = TimedComparison(scenario, directory / f"timed{number}")
+            if imported := tally.imported(comparison.case):
+                run = pool.submit(comparison.run, imported, converging=converging)
+                runs.append((comparison.case, imported, run))
+    _add_runs(tally, runs)
+    return tally
+
+
+def _add_runs(tally, runs):
     for case, imported, run in runs:
         try:
             tally.add(case, run.result(), imported.notes)
         except AssertionError as error:
             tally.add(case, [Difference("unexpected owner", frozenset(), str(error))], ())
-    if len(runs) < count:
-        tally.faults.append(f"only {len(runs)} cases suit a live comparison")
-    return tally

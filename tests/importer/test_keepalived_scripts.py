@@ -278,7 +278,7 @@ class DelayTests(ConversionCase):
 
     def test_slow_scripts_are_reported_where_they_differ(self):
         self.system(*tracking("/c", "weight -50 reverse;timeout 3;fall 2"))
-        self.assert_reported("because of reverse", "never runs a check twice")
+        self.assert_reported("because of reverse", "never runs a check twice", "Failback time")
 
     def process(self, lines):
         return halves("track_process { p }", top=f"vrrp_track_process p {{;process x;{lines};}};")

@@ -73,6 +73,13 @@ class Ranking:
                 f" {self.order[1]}.",
                 *plan.causes,
             )
+        if delay is not None:
+            difference(
+                "failback time",
+                "The addresses move back sooner, because flip does not also wait for three"
+                " advertisements.",
+                *plan.causes,
+            )
         if delay == 0:
             return "auto"
         if len(self.order) > 2:

@@ -43,9 +43,8 @@ def read(
         timing[setting] = math.ceil(delay / interval) + 1
         ledger.difference(
             "process delays",
-            f'flip polls every {interval} s, and counts the delay with "fall" or "rise". It never'
-            f" reacts sooner than keepalived, but up to {2 * interval} s later. It can miss a"
-            " process that runs only between two polls.",
+            f'flip polls every {interval} s, and counts the delay with "fall" or "rise". That'
+            f" makes it up to {2 * interval} s longer, or more while pgrep is slow.",
             line,
         )
     return timing, [line for _, line in delays.values()]

@@ -23,11 +23,10 @@ def report(ledger: Ledger, check: Mapping[str, Any], trackers: Iterable[Tracker]
 def _notes(check: Mapping[str, Any], tracker: Tracker) -> Iterator[tuple[str, str]]:
     if effect := _timeout_effect(check, tracker):
         yield SLOW, f"A run that exceeds the timeout of {check['timeout'] / 1000:g} s {effect}"
-    if check["timeout"] > check["interval"] and max(check["rise"], check["fall"]) > 1:
+    if check["timeout"] > check["interval"]:
         text = (
             "flip never runs a check twice at the same time, whereas keepalived 2.2.7 starts it at"
-            ' every interval. While it takes longer than that, flip reaches "fall" and "rise"'
-            " later."
+            " every interval. While it takes longer than that, flip notices a change later."
         )
         yield SLOW, text
     if tracker.stops and check["fall"] > 1:

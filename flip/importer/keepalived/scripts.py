@@ -101,7 +101,10 @@ class ScriptConversion:
         ledger, command = self._ledger, tracker.command
         if command is None:
             if "run" in tracker.check:
-                text = "flip polls with pgrep, because the kernel's process events need root."
+                text = (
+                    "flip polls with pgrep, because the kernel's process events need root. It can"
+                    " miss a process that is absent, or runs, only between two polls."
+                )
                 ledger.difference("process checks", text, tracker.directive)
             return
         line = command.directive
