@@ -27,7 +27,7 @@ from flip.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.checks.probes import Probes
 from flip.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet, within
 from flip.config import Check
-from flip.errors import CheckFailed, HookFailed
+from flip.errors import CheckFailed, CheckTimedOut, HookFailed
 from flip.programs.call import Hook
 from tests.configuration import config, system
 from tests.reconciler.fakes import HOOKS, Hooks
@@ -355,7 +355,8 @@ class RunTests(SynchronousTestCase):
         self.hooks = Hooks()
         one = config(system(check=check("run", "healthy"), config={"interface": "eth0"}))
         found = {"ip": HOOKS | {"check": Hook("healthy", ("/hooks/healthy",))}}
-        self.probes = Probes(one, Clock(), self.hooks, found)
+        self.clock = Clock()
+        self.probes = Probes(one, self.clock, self.hooks, found)
 
     def test_hook_is_called_with_an_empty_data_point(self) -> None:
         result = self.probes.probe("ip")
@@ -372,6 +373,14 @@ class RunTests(SynchronousTestCase):
         self.hooks.fail("")
         error = self.failureResultOf(result, CheckFailed).value
         assert_that(str(error), contains_string("exit status 1"))
+
+    def test_hook_that_is_killed_at_its_deadline_has_timed_out(self) -> None:
+        running = Deferred()
+        self.patch(self.hooks, "run", lambda call: running)
+        result = self.probes.probe("ip")
+        self.clock.advance(TIMEOUT)
+        running.errback(HookFailed("killed"))
+        self.failureResultOf(result, CheckTimedOut)
 
     def test_unexpected_error_is_passed_on_unchanged(self) -> None:
         self.patch(self.hooks, "run", lambda call: fail(KeyError("a bug")))
