@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.consensus.revision import file_digest
 from flip.journal import disk
-from flip.journal.grant_store import GroupCommit, InThread
+from flip.journal.grant_store import BLOCKED, STUCK, GroupCommit, InThread
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
@@ -65,7 +65,7 @@ class AcceptorStore:
     :param in_thread: runs disk I/O and other slow work in a thread.
     :param now: returns the time in seconds.
     :param keep: called with the number and bytes of each newly committed revision.
-    :param clock: see `GroupCommit`.
+    :param clock: with it, a write fails after `STUCK` seconds, so that no change waits for a thaw.
     """
 
     def __init__(
@@ -81,20 +81,24 @@ class AcceptorStore:
         self.keep = keep
         self.in_thread = in_thread
         self._save = save
-        self._commits = GroupCommit(self._prepare, in_thread, now, clock, self._write_again)
+        self._commits = GroupCommit(self._prepare, in_thread, now)
+        self._clock = clock
 
     def write(self, **changes: object) -> Deferred[None]:
         """Update the state in memory at once; fires when it is durable, or fails on error."""
         self.state = msgspec.structs.replace(self.state, **changes)
-        return self._commits.wait()
-
-    def _write_again(self) -> None:
-        # The callers of `write` have already reported that their state is not durable.
-        self.write().addErrback(lambda failure: failure.trap(OSError))
+        written = self._commits.wait()
+        if self._clock is None or written.called:
+            return written
+        return written.addTimeout(STUCK, self._clock, _blocked)
 
     def _prepare(self) -> Callable[[], None]:
         state = self.state
         return lambda: self._save(serialized(state))
+
+
+def _blocked(cancellation: object, seconds: float) -> None:
+    raise TimeoutError(BLOCKED)
 
 
 def serialized(state: AcceptorState) -> bytes:

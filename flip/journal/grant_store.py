@@ -14,15 +14,15 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 from twisted.internet.defer import Deferred, fail, maybeDeferred
-from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.journal.disk import Disk
 from flip.log import Logger
-from flip.timers import Timers
 from flip.wire.messages import ClaimNumber
 
-STUCK = 10.0  # seconds after which a blocked write counts as failed
+STUCK = 10.0  # seconds after which a blocked write is reported to the operator
+MOST_WAITING = 1000  # callers behind a blocked write; further ones fail, as on a full disk
+BLOCKED = "the disk does not complete a write"
 
 Point = tuple[str, str]  # system, datum
 T = TypeVar("T")
@@ -71,7 +71,6 @@ class GrantStore:
     :param in_thread: runs a blocking write off the reactor thread.
     :param report: reports a one-time error to the operator.
     :param report_persistent: reports a persistent error; it is called repeatedly.
-    :param clock: see `GroupCommit`.
     :ivar voter: see `_File`. After changing it, `drained` or `drain_scope`, wait for `durable`.
     :ivar error: why the last write failed; None if it succeeded.
     :ivar doubtful: the data points whose grants on disk may differ from those in memory.
@@ -84,7 +83,6 @@ class GrantStore:
         in_thread: InThread,
         report: Callable[[str], None],
         report_persistent: Callable[[str], None],
-        clock: IReactorTime | None = None,
     ) -> None:
         self.voter: str | None = None
         self.drained: set[str] = set()
@@ -98,7 +96,7 @@ class GrantStore:
         self._now = now
         self._report = report
         self._report_persistent = report_persistent
-        self._commits = GroupCommit(self._prepare, in_thread, now, clock, self.write_pending)
+        self._commits = GroupCommit(self._prepare, in_thread, now)
         self._opened = self._dirty = False
 
     def open(self, drained: Collection[str] = ()) -> None:
@@ -188,7 +186,7 @@ class GrantStore:
     def write_pending(self) -> None:
         """Retry deferred and failed writes, and report a blocked one; call periodically."""
         if not self._commits.writing:
-            if self._dirty and self._opened:
+            if self._dirty:
                 self.durable()
         elif self.alarm is not None:
             self._report_persistent(self.alarm)
@@ -264,28 +262,16 @@ class GroupCommit(Generic[T]):
         that moment is durable.
     :param in_thread: runs that function off the reactor thread.
     :param now: returns the time in seconds.
-    :param clock: with it, all callers fail from `STUCK` seconds into a write until its end, as on a
-        full disk. Otherwise they would queue up without limit.
-    :param unstuck: called at the end of such a write, which lacks the state of later callers.
     """
 
     def __init__(
-        self,
-        prepare: Callable[[], Callable[[], T]],
-        in_thread: InThread,
-        now: Callable[[], float],
-        clock: IReactorTime | None = None,
-        unstuck: Callable[[], None] = lambda: None,
+        self, prepare: Callable[[], Callable[[], T]], in_thread: InThread, now: Callable[[], float]
     ) -> None:
         self._prepare = prepare
         self._in_thread = in_thread
         self._now = now
-        self._timers = None if clock is None else Timers(clock)
-        self._unstuck = unstuck
-        self._served: list[Deferred[T]] = []  # by the write in progress
         self._next: list[Deferred[T]] = []
         self._since: float | None = None  # start time of the write in progress
-        self._stuck = False
 
     @property
     def writing(self) -> bool:
@@ -299,8 +285,8 @@ class GroupCommit(Generic[T]):
 
     def wait(self) -> Deferred[T]:
         """Return a Deferred for the result of a write that includes the current state."""
-        if self._stuck:
-            return fail(_timeout())
+        if len(self._next) >= MOST_WAITING and self.waited >= STUCK:
+            return fail(TimeoutError(BLOCKED))
         done: Deferred[T] = Deferred()
         self._next.append(done)
         if self._since is None:
@@ -309,31 +295,13 @@ class GroupCommit(Generic[T]):
 
     def _begin(self) -> None:
         # Later callers wait for the next write.
-        self._served, self._next = self._next, []
+        served, self._next = self._next, []
         self._since = self._now()
         # Starting the thread can fail, too.
-        written = maybeDeferred(self._in_thread, self._prepare())
-        if self._timers is not None:
-            self._timers.start(STUCK, self._give_up)
-        written.addBoth(self._end)
+        maybeDeferred(self._in_thread, self._prepare()).addBoth(self._end, served)
 
-    def _give_up(self) -> None:
-        self._stuck = True
-        waiting = self._served + self._next
-        self._served = []
-        self._next = []
-        for done in waiting:
-            done.errback(_timeout())
-
-    def _end(self, result: T | Failure) -> None:
+    def _end(self, result: T | Failure, served: list[Deferred[T]]) -> None:
         self._since = None
-        if self._timers is not None:
-            self._timers.clear()
-        if self._stuck:
-            self._stuck = False
-            self._unstuck()
-            return
-        served, self._served = self._served, []
         for done in served:
             if isinstance(result, Failure):
                 done.errback(result)
@@ -342,7 +310,3 @@ class GroupCommit(Generic[T]):
         # Start only after the callbacks, because the next write depends on this one's outcome.
         if self._next and self._since is None:
             self._begin()
-
-
-def _timeout() -> TimeoutError:
-    return TimeoutError(f"the disk has not completed a write for {STUCK:.0f} s")

@@ -50,16 +50,15 @@ class Journal:
 
         :param now: returns the wall-clock time in seconds.
         :param in_thread: runs a write of the grant store off the reactor thread.
-        :param background: does so for the database, and limits the wait for both.
+        :param background: does so for the database.
         """
         self.path = disk.name
         self.clean = False
         self._disk = disk
         self._now = now
         self._writer = Writer(disk, now, background)
-        clock = background.clock if background else None
         self._grant_store = GrantStore(
-            disk, now, in_thread, self._writer.report, self._writer.report_persistent, clock
+            disk, now, in_thread, self._writer.report, self._writer.report_persistent
         )
 
     def open(self) -> None:

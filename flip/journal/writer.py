@@ -18,7 +18,7 @@ from flip.errors import JournalUnreadable, StateDirectoryInUse
 from flip.journal.database import Database
 from flip.journal.disk import Disk
 from flip.journal.event_history import EventHistory
-from flip.journal.grant_store import InThread, Point
+from flip.journal.grant_store import BLOCKED, InThread, Point
 from flip.journal.stale_mark import StaleMark
 from flip.journal.store import (
     EVENTS_KEPT,
@@ -282,7 +282,7 @@ class Writer:
     def _become_hung(self) -> None:
         assert self._transaction is not None
         self._transaction.hung = True
-        self.error = "the disk does not complete a write"
+        self.error = BLOCKED
         self.report_persistent(
             f"{self.error}. flip keeps running from memory, but cannot exit or restart. Thaw the"
             " file system, or check its storage."

@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 
 from flip.consensus.acceptor_store import AcceptorState, AcceptorStore, read
 from flip.journal.disk import StateDirectory
-from flip.journal.grant_store import STUCK, Grant
+from flip.journal.grant_store import MOST_WAITING, STUCK, Grant
 from flip.journal.journal import Journal
 from flip.journal.store import EVENTS_KEPT
 from flip.journal.writer import HUNG, MOST_CHANGES, OVERDUE, Background
@@ -123,17 +123,18 @@ class HungDiskTests(JournalTestCase):
         assert_that(self.disk.locked)
         assert_that(self.clock.getDelayedCalls(), empty())
 
-    def test_grants_fail_as_on_a_full_disk_until_they_are_written(self):
+    def test_only_a_bounded_number_of_grants_waits(self):
         grant = Grant("peer", ClaimNumber(1, 1), 5000)
-        answers = [self.subject.grant({("ip", datum): grant}) for datum in "ab"]
+        answers = [self.subject.grant({("ip", "a"): grant}) for _ in range(MOST_WAITING + 1)]
         self.clock.advance(STUCK)
-        answers.append(self.subject.grant({("ip", "c"): grant}))
-        assert_that([*map(self.successResultOf, answers)], equal_to([False] * 3))
+        assert_that(not self.successResultOf(self.subject.grant({("ip", "b"): grant})))
+        assert_that(not any(answer.called for answer in answers))
         self.complete_write()
-        assert_that(self.subject.doubtful, has_length(3))
+        assert_that(self.subject.doubtful, has_length(1))
         self.resume()
+        assert_that(all(map(self.successResultOf, answers)))
         assert_that(self.subject.doubtful, empty())
-        assert_that(self.after_crash().grants(), has_length(3))
+        assert_that(self.after_crash().grants(), has_length(2))
 
     def test_acceptor_fails_to_vote_and_stores_its_latest_state_afterwards(self):
         saved = []
@@ -144,9 +145,9 @@ class HungDiskTests(JournalTestCase):
             self.clock.seconds,
             clock=self.clock,
         )
-        written = store.write(number=1)
-        self.clock.advance(STUCK)
-        self.failureResultOf(written, OSError)
-        self.failureResultOf(store.write(number=2), OSError)
+        for number in (1, 2):
+            written = store.write(number=number)
+            self.clock.advance(STUCK)
+            self.failureResultOf(written, OSError)
         self.resume()
         assert_that(read(saved[-1], str).number, equal_to(2))
