@@ -166,7 +166,8 @@ class PartialTrial:
     def _await(self, condition: Callable[[], bool], problem: str) -> None:
         deadline = time.monotonic() + self._scenario.settle + START_LIMIT
         while not condition():
-            require(time.monotonic() < deadline, problem)
+            latest = [samples[-1].message for samples in self._health.values() if samples]
+            require(time.monotonic() < deadline, "\n    ".join([problem, *latest]))
             self._sleep(0.5)
 
     def _sleep(self, seconds: float) -> None:
