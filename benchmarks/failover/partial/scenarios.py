@@ -16,7 +16,8 @@ from benchmarks.failover.prober import PERIOD
 CLUSTERS = {3: "three nodes", 2: "witness pair"}
 
 
-HANDOVER = Limitation("handover gap", 0.1)
+HANDOVER = Limitation("handover gap", 0.1)  # two handovers
+ROUND_TRIP = Limitation("moves and returns", 2 * HANDOVER.excess)
 NO_MOVE = Limitation("only reported", inf)
 
 
@@ -46,7 +47,7 @@ SCENARIOS = {
     "slow-owner": Scenario(
         "slow check on the owner", host_faults.SlowOwnerCheck, HANDOVER, period=PERIOD
     ),
-    "slow-all": Scenario("slow check on all", host_faults.SlowChecks, period=PERIOD),
+    "slow-all": Scenario("slow check on all", host_faults.SlowChecks, ROUND_TRIP, period=PERIOD),
     "second-lan": Scenario(
         "second LAN lost", network_faults.SecondLanLost, NO_MOVE, after_probe=True
     ),
