@@ -196,6 +196,12 @@ class StateDirectory:
             else:
                 os.pwrite(descriptor, b"", 0)
 
+    def await_synced(self) -> None:
+        """Block until the storage has completed or refused a write."""
+        self.await_writable(touch=True)
+        with suppress(OSError):
+            sync(self._path / "lock")
+
     def mark_stale(self) -> None:
         os.close(open_file(self._stale, os.O_WRONLY))
 

@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 import msgspec
-from twisted.internet.defer import Deferred
+from twisted.internet import defer
+from twisted.internet.defer import Deferred, DeferredLock
 
 from flip.config import Config
 from flip.config.loading import read_document
@@ -20,6 +21,7 @@ from flip.config.unvalidated import locate
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.errors import CannotRestart, ConfigError, NoExitStatus, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
+from flip.journal.grant_store import STUCK
 from flip.journal.relocation import move, must_move
 from flip.log import Logger
 from flip.monitoring.parts import RunningNode
@@ -83,6 +85,7 @@ class ProcessRestart:
         self._unsupported = unsupported
         self._disk = disk
         self._acceptor_store = acceptor_store
+        self._testing_disk = DeferredLock()
 
     def __call__(self, request: Mapping[str, Any]) -> Deferred[RestartAnswer]:
         return Deferred.fromCoroutine(self._restart())
@@ -123,15 +126,21 @@ class ProcessRestart:
         return self._disk is not None and (self._node.parts.journal.hung or self._disk.deleted)
 
     async def _refuse_hung_disk(self) -> None:
+        """Test the disk with a sync, because paused storage may still accept cached writes."""
         if self._disk is None:
             return
-        journal = self._node.parts.journal
-        await journal.settled()
-        if journal.hung:
-            raise CannotRestart(
-                "Its disk does not complete a write, so the next run could not start. Thaw the file"
-                " system, or check its storage."
-            )
+        parts = self._node.parts
+        if not parts.journal.hung:
+            # The lock keeps repeated requests from occupying every thread.
+            tested: Deferred[None] = Deferred()
+            self._testing_disk.run(self._in_thread, self._disk.await_synced).chainDeferred(tested)
+            with suppress(defer.TimeoutError):
+                await (tested if tested.called else tested.addTimeout(STUCK, parts.clock))
+                return
+        raise CannotRestart(
+            "Its disk does not complete a write, so the next run could not start. Thaw the file"
+            " system, or check its storage."
+        )
 
     async def _restore_state(self) -> None:
         """Write the state again if it was deleted, because the next run starts from it."""

@@ -15,7 +15,7 @@ from unittest.mock import Mock, patch
 
 import msgspec
 from hamcrest import assert_that, contains_string, equal_to, has_length, less_than
-from twisted.internet.defer import fail, maybeDeferred
+from twisted.internet.defer import Deferred, fail, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
@@ -23,6 +23,7 @@ from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStor
 from flip.consensus.active_config import start, stored
 from flip.errors import CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
+from flip.journal.grant_store import STUCK
 from flip.journal.journal import Held, Journal
 from flip.journal.relocation import move, must_move
 from flip.process.predecessor import Predecessor
@@ -134,6 +135,14 @@ class CommandTests(FileTestCase):
         self.patch(Journal, "hung", True)
         assert self.outdated()
         self.refused("does not complete a write")
+
+    def test_restart_is_refused_if_only_a_sync_hangs(self):
+        self.parts.clock = Clock()
+        self.disk.await_synced = Deferred
+        restarting = self.restart()
+        self.parts.clock.advance(STUCK)
+        error = self.failureResultOf(restarting, CannotRestart).value
+        assert_that(str(error), contains_string("does not complete a write"))
 
     def test_writing_the_file_invalidates_the_check(self):
         self.successResultOf(self.restart())
