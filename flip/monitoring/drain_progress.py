@@ -9,6 +9,7 @@ from flip.config.declarations import ONE_OWNER
 from flip.log import few
 from flip.monitoring.arrivals import Arrivals, arrivals, step_allowance
 from flip.monitoring.impairments import PROGRAM_ALARMS
+from flip.monitoring.lease_status import why_kept
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED
 from flip.monitoring.status import availability, pause_caveat, server_view
@@ -87,6 +88,8 @@ def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
             yield f"this node is the primary of {name}, so switch the service over to a standby"
         else:
             yield f"no other node is eligible for {name}, so this node keeps serving it"
+    if Phase.HELD in system.claims().values() and (why := why_kept(node, name)):
+        yield f"this node keeps serving {name} while {why}"
     for datum, holding in system.holdings.items():
         if holding.error is not None and holding.phase is Phase.RELEASING:
             yield f"{name}: the release of {datum} is failing: {holding.error}"

@@ -60,6 +60,14 @@ def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     )
 
 
+def why_kept(node: NodeParts, system: str) -> str | None:
+    """Return why the lease voters keep this node from handing a system over, or None."""
+    voters = node.reconciler.cluster_view.withholding_voters(system)
+    if not voters:
+        return None
+    return f"{', '.join(voters)} cannot grant a lease to a next owner (see 'flip status' there)"
+
+
 def why_withheld(node: NodeParts, system: str, datum: str) -> str | None:
     """Return why this voter refuses a peer the lease on a data point that has become exclusive."""
     obstacle = node.reconciler.former_holders.obstacle(system, datum)

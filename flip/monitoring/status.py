@@ -396,7 +396,8 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     if obstacle is not None:
         return obstacle
     if not wanted and holding.phase is not None:
-        return f"{reconciler.owners.get(datum, 'its next owner')} is not ready to acquire it"
+        next_owner = reconciler.owners.get(datum, "its next owner")
+        return lease_status.why_kept(node, name) or f"{next_owner} is not ready to acquire it"
     if wanted and holding.phase is Phase.TAKING:
         return lease_status.why_waiting(node, name, datum)
     return "queued for processing"

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
+from flip.exclusive.lease import majority
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.reconciler.cohosts import Cohosts
@@ -28,6 +29,7 @@ from flip.wire.eligibility import (
     penalties,
     state_without_setting,
 )
+from flip.wire.impairments import withholds_grants
 from flip.wire.messages import Record, Status
 from flip.wire.roles import ServiceRole, role_report
 
@@ -40,7 +42,7 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    return _eligibility(record), rank_if_known(record)
+    return _eligibility(record), rank_if_known(record), withholds_grants(record)
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -522,6 +524,8 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
+        if self.withholding_voters(system):
+            return holds
         if rank(record) < self.ranks.own and self.ranks.differing():
             return holds  # it acquires nothing until it runs this configuration (R7)
         state = eligibility_state(record, system)
@@ -531,6 +535,22 @@ class ClusterView:
         if spare and state < EligibilityState.FAILING and id not in self.stand_ins(system):
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
+
+    def withholding_voters(self, system: str) -> list[str]:
+        """Return the voters that cannot grant a lease, if no next owner would get one.
+
+        Renewals need no disk, so a healthy owner can keep serving. Any other has nothing to keep.
+        """
+        settings = self._config.systems[system]
+        if not settings.exclusive:
+            return []
+        roster = self._roster
+        present = [id for id in settings.voters if id in roster and roster.present(id)]
+        withholding = [id for id in present if withholds_grants(roster[id].record)]
+        if len(present) - len(withholding) >= majority(len(settings.voters)):
+            return []
+        is_healthy = self._state(self._config.id, system) < EligibilityState.FAILING
+        return withholding if is_healthy else []
 
     def replaced(self, system: str, datum: str) -> bool:
         """Return whether this node may release a replica: unless broken, it waits for a new one."""

@@ -1,6 +1,7 @@
 """What is wrong with a member or its resources, as far as only the member itself can know.
 
-Impairments affect no decision. They let every node give the same health verdict.
+They let every node give the same health verdict. Only `no_grants` affects a decision: it postpones
+a handover that could not complete.
 """
 
 from __future__ import annotations
@@ -112,3 +113,8 @@ def reported(
 def _tag(point: Point) -> bytes:
     """Return a short name of a data point that does not depend on the configuration."""
     return zlib.crc32("\0".join(point).encode()).to_bytes(4, "little")[: _ENTRY - 1]
+
+
+def withholds_grants(record: Record | None) -> bool:
+    """Return `Impairments.no_grants`, without decoding the rest."""
+    return bool(record and record.impairments and record.impairments[0] & _NO_GRANTS)

@@ -46,6 +46,23 @@ class HungDiskTests(CommandLineCase):
         self.resume()
         self.await_owners("n1")
 
+    def test_exclusive_handover_waits_for_a_majority_that_can_grant(self):
+        self.start(1, type="failover", exclusive=True)
+        self.await_owners("n0")
+        self.fault("hang-disk n1,n2", 12)
+        assert_that(self.on("n0", "drain --wait"), equal_to(5))
+        self.world.run(20)
+        assert_that(self.owners(), equal_to(["n0"]))
+        self.world["n2"].disk.resume()
+        self.await_owners("n1")
+
+    def test_unhealthy_exclusive_owner_does_not_wait_for_the_voters(self):
+        self.start(1, type="failover", exclusive=True, check={"tcp": "127.0.0.1:80"})
+        self.await_owners("n0")
+        self.fault("hang-disk n1,n2", 12)
+        self.fault("fail-check n0", 0)
+        self.await_owners()
+
     def test_acquisition_waits_for_a_slow_record_but_a_release_does_not(self):
         self.start(1, type="failover")
         self.fault(f"hang-disk {ALL}", 0)
