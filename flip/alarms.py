@@ -125,7 +125,7 @@ class AlarmCode(enum.StrEnum):
         "Check the switch ports and VLANs of both nodes, and drain the one that is cut off",
     )
     ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
-    HOST_SETTING = "host-setting", WARNING, "Change the sysctl on this host"
+    HOST_SETTING = "host-setting", WARNING, "Fix the sysctl or route on this host"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
     INTERFACE_UNDETECTED = "interface-undetected", WARNING, "Fix the network, or set 'interface'"
     LEASE_NOT_SHARED = "lease-not-shared", WARNING, "Remove the cause, or turn 'shared_lease' off"

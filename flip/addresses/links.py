@@ -8,9 +8,10 @@ from contextlib import suppress
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.conflicts import ConditionLog
+from flip.addresses.host_subnets import HostSubnets
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import assignment
-from flip.addresses.reply_routes import ReplyRoutes, RouteNeed, is_unmet, route_needs
+from flip.addresses.reply_routes import ReplyRoutes, RouteNeed, route_needs
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.errors import HookFailed
@@ -91,12 +92,14 @@ class LinksMemory(Memory, frozen=True):
     :ivar problems: the interface, problem and beginning of each that was reported.
     :ivar obstacles: the system and message of each exclusion for a host setting.
     :ivar lost: each interface that was up before it went down, and when it did.
+    :ivar subnets: see `HostSubnets.known`.
     """
 
     causes: tuple[tuple[str, str, str], ...] = ()
     problems: tuple[tuple[str, str, float], ...] = ()
     obstacles: tuple[tuple[str, str], ...] = ()
     lost: tuple[tuple[str, float], ...] = ()
+    subnets: tuple[str, ...] = ()
 
 
 class LinkMonitor:
@@ -109,6 +112,7 @@ class LinkMonitor:
     :param recovered: called with a system whose interface has recovered, so that failures during
         the outage no longer count.
     :param alarm: raises and clears the alarms about a bridge or bond port, and a host setting.
+    :param subnets: without it, a missing route never makes this node ineligible.
     """
 
     def __init__(
@@ -121,6 +125,7 @@ class LinkMonitor:
         *,
         events: ConditionLog,
         alarm: ReportAlarm,
+        subnets: HostSubnets | None = None,
     ) -> None:
         self._alarm = alarm
         self._systems = systems
@@ -139,7 +144,8 @@ class LinkMonitor:
         self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
         self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
         self._needs: dict[str, list[RouteNeed]] | None = None  # likewise
-        self._reply_routes = ReplyRoutes(clock, kernel)
+        self._subnets = subnets
+        self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else ())
         self._obstacles: dict[str, str] = {}  # by system
         self._flaws: dict[str, str] = {}  # by system
 
@@ -170,10 +176,13 @@ class LinkMonitor:
             tuple((name, *problem) for name, problem in self._problems.items()),
             tuple(self._obstacles.items()),
             tuple(self._lost.items()),
+            tuple(sorted(map(str, self._subnets.known))) if self._subnets else (),
         )
 
     def resume(self, memory: LinksMemory) -> None:
         """Stay ineligible until the first `evaluate`, or peers would see this node recover."""
+        if self._subnets is not None:
+            self._subnets.restore(memory.subnets)
         if self._initialized:
             return
         self._resumed, self._lost = True, dict(memory.lost)
@@ -188,6 +197,8 @@ class LinkMonitor:
     def stop(self) -> None:
         """Cancel the pending delays."""
         self._timers.stop()
+        if self._subnets is not None:
+            self._subnets.stop()
 
     def evaluate(self) -> None:
         """Evaluate all interfaces from the initial snapshot and the changes reported since.
@@ -198,6 +209,8 @@ class LinkMonitor:
         if not self._initialized:
             self._known, self._initialized = dict(self._kernel.links()), True
             self._kernel.watch_settings(self._check_settings)
+            if self._subnets is not None:
+                self._subnets.start(self._check_settings)
             # Of the links that the previous run has not reported, it is presumed that they were up.
             down = [name for name, link in self._known.items() if not link.up and self._resumed]
             self._lost = {
@@ -216,7 +229,7 @@ class LinkMonitor:
         return {
             name
             for name, needs in route_needs(provided, vips).items()
-            if any(is_unmet(self._kernel, need) for need in needs)
+            if self._reply_routes.would_exclude(needs)
         }
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
@@ -265,13 +278,16 @@ class LinkMonitor:
         if self._needs is None:
             self._needs = route_needs(self._systems, self._vips)
         needs = self._needs
+        if self._subnets is not None:
+            self._subnets.survey([need for listed in needs.values() for need in listed])
         for name, system in self._systems.items():
             excluded = name in self._obstacles
             no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
             found = map(self._kernel.setting_obstacle, self._vips[name])
             self._update_obstacle(name, next(filter(None, found), no_route))
             found = map(self._kernel.setting_flaw, self._vips[name])
-            self._update_flaw(name, next(filter(None, found), None))
+            doubt = self._reply_routes.flaw(system, needs[name])
+            self._update_flaw(name, next(filter(None, found), doubt))
 
     def _update_flaw(self, system: str, flaw: str | None) -> None:
         if flaw != self._flaws.pop(system, None):

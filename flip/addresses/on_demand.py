@@ -129,6 +129,7 @@ class OnDemandAddresses:
             configs=self._configs,
             keys=membership.keys,
             ask_witness=membership.ask_witness,
+            publish_subnets=lambda encoded: membership.own.amend(subnets=encoded),
         )
         self.service.on_conflicts(self.conflicts_changed)
         self.service.resume(anchors, muted)

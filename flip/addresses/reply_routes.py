@@ -1,12 +1,14 @@
 """Finds the interfaces on which this host would receive requests for a VIP, but could not reply.
 
 A VIP without a prefix length brings no route. It relies on those of the host, which are missing
-until DHCP or a router advertisement has configured the interface.
+until DHCP or a router advertisement has configured the interface. That affects placement only in a
+subnet where hosts are known to have addresses. Elsewhere, a script may add the route with the VIP,
+or replies may be meant to leave through a different interface.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
@@ -15,6 +17,9 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.detection import GRACE
 from flip.config import System
 from flip.kernel.interface import Address, InterfaceVips, Kernel, is_link_local
+from flip.kernel.subnets import SEARCHED, Network
+
+SCRIPT_GRACE = 10.0  # seconds in which a script may add the route after an acquisition
 
 
 class RouteNeed(NamedTuple):
@@ -23,6 +28,11 @@ class RouteNeed(NamedTuple):
     interface: str
     version: int
     addresses: Sequence[Address]
+
+    def is_in(self, subnet: Network) -> bool:
+        """Return whether a subnet contains any of the VIPs."""
+        ips = (ip_address(vip.ip) for vip in self.addresses)
+        return subnet.version == self.version and any(ip in subnet for ip in ips)
 
 
 def route_needs(
@@ -67,12 +77,20 @@ class ReplyRoutes:
     """Judges the routes at each poll of the host's settings.
 
     A node that has the VIPs gets a grace period, so that a DHCP renewal moves nothing.
+
+    :param subnets: a live view of the subnets in which hosts have addresses of their own.
     """
 
-    def __init__(self, clock: IReactorTime, kernel: Kernel) -> None:
+    def __init__(self, clock: IReactorTime, kernel: Kernel, subnets: Collection[Network]) -> None:
         self._clock = clock
         self._kernel = kernel
+        self._subnets = subnets
         self._missing_since: dict[str, float] = {}  # by system
+        self._flawed_since: dict[str, float] = {}  # by system
+
+    def would_exclude(self, needs: Iterable[RouteNeed]) -> bool:
+        """Return whether a system with these needs would have an `obstacle`."""
+        return any(is_unmet(self._kernel, need) and self._expects_address(need) for need in needs)
 
     def obstacle(self, system: System, needs: Iterable[RouteNeed], *, excluded: bool) -> str | None:
         """Return why this node could not reply for a system's VIPs, or None.
@@ -85,17 +103,48 @@ class ReplyRoutes:
             link = self._kernel.links().get(need.interface)
             # Losing the carrier as well is no recovery, although `fall_after` may tolerate it.
             persists = excluded and since is not None and link is not None and not link.up
-            if not (persists or is_unmet(self._kernel, need)):
+            if not (persists or is_unmet(self._kernel, need)) or not self._expects_address(need):
                 continue
             began = now if since is None else since
             self._missing_since[system.name] = began
             overdue = now - began >= max(GRACE, system.fall_after(need.interface))
-            if excluded or overdue or self._kernel.addresses().keys().isdisjoint(need.addresses):
-                return (
-                    f"{need.interface} has no IPv{need.version} route for replies from its VIPs;"
-                    " give it an address, or the VIPs a prefix length or 'routes'"
-                )
+            if excluded or overdue or not self._holds(need):
+                return _describe(need)
         return None
+
+    def flaw(self, system: System, needs: Iterable[RouteNeed]) -> str | None:
+        """Return a warning if this node has VIPs without an `obstacle`, but no way to reply."""
+        now = self._clock.seconds()
+        since = self._flawed_since.pop(system.name, now)
+        for need in filter(self._holds, needs):
+            if not is_unmet(self._kernel, need):
+                continue
+            if not self._expects_address(need) and not self._has_detour(need):
+                self._flawed_since[system.name] = since
+                return _describe(need) if now - since >= SCRIPT_GRACE else None
+        return None
+
+    def _expects_address(self, need: RouteNeed) -> bool:
+        return any(map(need.is_in, self._subnets))
+
+    def _holds(self, need: RouteNeed) -> bool:
+        return not self._kernel.addresses().keys().isdisjoint(need.addresses)
+
+    def _has_detour(self, need: RouteNeed) -> bool:
+        """Return whether any route, such as the default one, leads to a neighbour of the VIPs."""
+        vip = ip_address(need.addresses[0].ip)
+        for low_bits in range(1, SEARCHED):
+            neighbour = str(type(vip)(int(vip) ^ low_bits))
+            if not self._kernel.places(neighbour):
+                return self._kernel.outgoing(neighbour) is not None
+        return True
+
+
+def _describe(need: RouteNeed) -> str:
+    return (
+        f"{need.interface} has no IPv{need.version} route for replies from its VIPs;"
+        " give it an address, or the VIPs a prefix length or 'routes'"
+    )
 
 
 def _configured_routes(system: System) -> set[tuple[str, int]]:

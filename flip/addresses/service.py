@@ -17,6 +17,7 @@ from flip.addresses.detection import DetectionReport, InterfaceDetector
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.gate import AnnouncementGate
 from flip.addresses.host import HostAddresses, set_address_alarm
+from flip.addresses.host_subnets import HostSubnets
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.links import LinkMonitor, SharedLeaseCheck
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
@@ -63,6 +64,7 @@ class AddressService:
     :param configs: the JSON configs of the data points that the previous run held.
     :param keys: returns the cluster keys; without any, R12 does not apply.
     :param ask_witness: see `flip.membership.service.Membership.ask_witness`.
+    :param publish_subnets: sets `subnets` in this node's record.
     :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
@@ -82,6 +84,7 @@ class AddressService:
         configs: Iterable[str] = (),
         keys: Callable[[], Sequence[bytes]] = tuple,
         ask_witness: Callable[[float], bool] = lambda since: True,
+        publish_subnets: Callable[[bytes], None] = lambda encoded: None,
     ) -> None:
         kernel, systems, managed = host.kernel, host.systems, host.managed
         eligibility, recovered = reconciler.eligibility, reconciler.retry_if_here
@@ -118,8 +121,16 @@ class AddressService:
         self._unmanaged = UnmanagedAddressCheck(clock, kernel, managed, unmanaged, view=view)
         self._shared_lease = SharedLeaseCheck(clock, kernel, host.lifetimes, alarm)
         self._detection = DetectionReport(eligibility, recovered, alarm)
+        subnets = HostSubnets(kernel, roster, view, publish_subnets)
         self._links = LinkMonitor(
-            clock, kernel, systems, eligibility, recovered, events=events, alarm=alarm
+            clock,
+            kernel,
+            systems,
+            eligibility,
+            recovered,
+            events=events,
+            alarm=alarm,
+            subnets=subnets,
         )
 
         self._lease_wait = LeaseWait(config, clock, roster, systems, wanted.mark_all)

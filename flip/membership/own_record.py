@@ -74,6 +74,7 @@ class OwnRecord:
         impairments: bytes | None = None,
         concerns: frozenset[str] = frozenset(),
         roles: bytes | None = None,
+        subnets: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
         given = {
@@ -84,6 +85,7 @@ class OwnRecord:
             "restart": None if restart is None else int(restart),
             "impairments": impairments,
             "roles": roles,
+            "subnets": subnets,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

@@ -88,6 +88,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     impairments: Standings = b""
     features: Incarnation = 0  # a bit for each optional message or setting that it understands
     roles: Standings = b""  # encoded by `flip.wire.roles`
+    subnets: Standings = b""  # encoded by `flip.wire.subnets`
 
     @property
     def stamp(self) -> tuple[int, int]:

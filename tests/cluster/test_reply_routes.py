@@ -10,6 +10,11 @@ from tests.cluster.test_peer_probes import VIP, PeerProbeCase, described
 GLOBAL_SIX = "fd00::101"
 
 
+def address_peer(world):
+    """Give only n1 addresses in the subnets of the VIPs."""
+    world["n1"].stack.configure(Address("eth0", "192.168.0.2", 24), Address("eth0", "fd00::2", 64))
+
+
 class ReplyRouteTests(PeerProbeCase):
     def setUp(self):
         super().setUp()
@@ -25,9 +30,9 @@ class ReplyRouteTests(PeerProbeCase):
         self.patch(SimulatedKernel, "has_route", has_route)
         self.patch(SimulatedKernel, "watch_settings", poll)
 
-    def lose_routes(self, description, versions=(4,), **options):
+    def lose_routes(self, description, versions=(4,), prepare=address_peer):
         self.unrouted = set()
-        world = self.begin(description, **options)
+        world = self.begin(description, prepare=prepare)
         self.unrouted = set(versions)
         world.run(8)
         return world
@@ -64,6 +69,49 @@ class ReplyRouteTests(PeerProbeCase):
         world.await_served("n0", {VIP}, 10)
         assert_that(self.codes("n0"), has_item("unserved"))
 
+    def test_subnet_is_remembered_across_a_restart_when_no_peer_reports_it(self):
+        world = self.lose_routes(described([VIP]))
+        world["n1"].running_node.parts.membership.own.amend(subnets=b"")
+        self.assert_stays("n1", 3)
+        self.inject("upgrade n0")
+        self.assert_stays("n1", 8)
+
+    def test_starting_node_does_not_wait_for_a_poll(self):
+        world = self.lose_routes(described([VIP]))
+        self.patch(SimulatedKernel, "watch_settings", lambda kernel, changed: None)
+        world["n0"].kill()
+        world.run(5)
+        world["n0"].start()
+        self.assert_stays("n1", 8)
+
+    def test_uplink_whose_route_comes_with_the_vip_follows_a_drain(self):
+        self.patch(SimulatedKernel, "has_route", lambda kernel, *_: bool(kernel.places(VIP)))
+        world = self.begin(described([VIP]), prepare=lambda world: None)
+        self.assert_stays("n0", 12)
+        assert_that(self.codes("n0") + self.codes("n1"), empty())
+        self.inject("drain n0")
+        world.await_served("n1", {VIP}, 10)
+        world["n0"].running_node.parts.reconciler.failback.undrain()
+        world.await_served("n0", {VIP}, 10)
+
+    def test_addresses_in_other_subnets_or_on_other_interfaces_move_nothing(self):
+        def prepare(world):
+            stack = world["n1"].stack
+            stack.plug_in("eth1")
+            stack.configure(Address("eth0", "10.9.0.2", 30), Address("eth1", "192.168.0.2", 24))
+
+        self.lose_routes(described([VIP]), prepare=prepare)
+        self.assert_stays("n0", 1)
+
+    def test_owner_on_a_link_without_addresses_warns_only_without_any_route(self):
+        self.lose_routes(described([VIP]), prepare=lambda world: None)
+        assert_that(self.codes("n0"), empty())
+        self.assert_stays("n0", 4)
+        assert_that(self.codes("n0"), equal_to(["host-setting"]))
+        self.patch(SimulatedKernel, "outgoing", lambda kernel, ip: 7)
+        self.assert_stays("n0", 1)
+        assert_that(self.codes("n0"), empty())
+
     def test_brief_losses_move_nothing(self):
         self.begin(described([VIP]))
         for _ in range(3):
@@ -81,6 +129,8 @@ class ReplyRouteTests(PeerProbeCase):
 
     def test_vips_that_need_no_route_of_the_host_stay(self):
         def prepare(world):
+            address_peer(world)
+            world["n1"].stack.configure(Address("eth0", "10.9.0.2", 24))
             for machine in world.machines.values():
                 machine.stack.plug_in("lo")
                 machine.stack.plug_in("eth1")

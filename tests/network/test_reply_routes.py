@@ -40,14 +40,20 @@ class ReplyRouteTests(HostTestCase):
         printed = self.host.run(sys.executable, "-c", SURVEY, *steps).stdout.splitlines()
         self.assertEqual(dict(zip(steps, printed, strict=True)), steps)
 
-    def test_node_is_ineligible_until_its_interface_has_an_address(self):
+    def test_node_is_ineligible_while_its_interface_has_lost_its_address(self):
+        def addresses():
+            return self.host.run("ip", "addr").stdout
+
         def reason():
             status = self.cluster.status(NODE)
             return status["systems"]["ip"]["ineligible"] if status else "no answer"
 
         self.cluster.system.update(data=["10.88.0.101"], config={"interface": "eth1"})
         self.cluster.write()
+        self.ip("addr add 10.88.0.1/24 dev eth1")
         self.cluster.start(NODE)
+        self.cluster.wait(lambda: "10.88.0.101" in addresses(), 60, "it serves")
+        self.ip("addr del 10.88.0.1/24 dev eth1")
         self.cluster.wait(lambda: "eth1 has no IPv4 route" in str(reason()), 60, "it is ineligible")
         self.ip("addr add 10.88.0.1/24 dev eth1")
         self.eventually(reason, None)

@@ -104,7 +104,9 @@ class PlacementTests(PredictionCase):
     def test_node_without_a_route_is_no_target(self):
         self.patch(SimulatedKernel, "has_route", lambda kernel, *_: kernel._machine.id != "n0")
         file = addresses()
-        self.begin(self.unchecked(file), file)  # simulated hosts have no routes for the invariants
+        world = self.unchecked(file)  # simulated hosts have no routes for the invariants
+        world["n1"].stack.configure(Address("eth0", "192.0.2.2", 24))
+        self.begin(world, file)
         moves = self.preview(with_data(self.file, ONE, TWO, "192.0.2.12"))["moves"]
         assert_that([move["target"] for move in moves], not_(has_item("n0")))
 

@@ -83,6 +83,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             0,
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -137,7 +138,7 @@ class RollingUpgradeTests(SynchronousTestCase):
         assert_that(decode_sync(pack([*unpack(encode(message)), *more])), equal_to(message))
 
     def test_extra_fields_in_updates_and_records_are_ignored(self) -> None:
-        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, b"", {"new": "field"}]
+        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, b"", b"", {"new": "field"}]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)
@@ -148,6 +149,7 @@ class RollingUpgradeTests(SynchronousTestCase):
         for changes in (
             {"standings": b"\0"},
             {"features": 1},
+            {"subnets": b"\x90"},
             {"revision": 1},
             {"revision": 1 << 40},
         ):

@@ -1,0 +1,74 @@
+"""Learns in which subnets of VIPs the hosts normally have addresses of their own.
+
+One host cannot tell a late address from an interface that is meant to have none, but its peers can.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from ipaddress import ip_network
+
+from flip.addresses.reply_routes import RouteNeed
+from flip.addresses.view import ViewHolder
+from flip.kernel.interface import Address, Kernel
+from flip.kernel.subnets import Network, attachments
+from flip.membership.roster import Change, Roster
+from flip.wire.subnets import decode_subnets, encode_subnets
+
+
+class HostSubnets:
+    """Gossips this host's subnets, and collects those of all nodes.
+
+    :param publish: sets `subnets` in this node's record.
+    :ivar known: only grows, because all hosts may lose their addresses, and because the field is
+        empty while a peer restarts or if an older node has relayed the record.
+    """
+
+    def __init__(
+        self, kernel: Kernel, roster: Roster, view: ViewHolder, publish: Callable[[bytes], None]
+    ) -> None:
+        self.known: set[Network] = set()
+        self._kernel = kernel
+        self._roster = roster
+        self._view = view
+        self._publish = publish
+        self._learned: Callable[[], None] = lambda: None
+        self._surveyed: tuple[frozenset[Address], Sequence[RouteNeed]] | None = None
+
+    def start(self, learned: Callable[[], None]) -> None:
+        """Read the peers' records, and call `learned` whenever a later one adds a subnet."""
+        self._learned = learned
+        for encoded in {member.record.subnets for member in self._roster if member.record}:
+            self.known |= decode_subnets(encoded)
+        self._roster.subscribe(self._changed)
+
+    def stop(self) -> None:
+        """Stop calling back."""
+        self._learned = lambda: None
+
+    def restore(self, subnets: Iterable[str]) -> None:
+        """Add the subnets that the previous run knew."""
+        self.known.update(map(ip_network, subnets))
+
+    def survey(self, needs: Sequence[RouteNeed]) -> None:
+        """Publish the subnets of this host's addresses that contain a VIP of the same interface."""
+        vips = self._view.current.cluster_vips
+        own = attachments(self._kernel.addresses(), self._kernel.links(), vips)
+        if (own, needs) == self._surveyed:
+            return
+        self._surveyed = own, needs
+        subnets = set()
+        for address in own:
+            subnet = ip_network((address.ip, address.prefix), strict=False)
+            if any(need.interface == address.interface and need.is_in(subnet) for need in needs):
+                subnets.add(subnet)
+        self.known |= subnets
+        self._publish(encode_subnets(subnets))
+
+    def _changed(self, change: Change) -> None:
+        before = change.record_before.subnets if change.record_before else b""
+        if change.record is None or change.record.subnets == before:
+            return
+        if added := decode_subnets(change.record.subnets) - self.known:
+            self.known |= added
+            self._learned()
