@@ -116,6 +116,11 @@ class Round:
                 controlled = self._controlled(asked, vip.address, report)
                 yield asked, vip, outcome(report.macs[at], own, controlled=controlled)
 
+    def remembered_paths(self) -> list[ProbePath]:
+        """Return the paths that have worked before, according to the peers."""
+        reports = self._reports.items()
+        return [self.questions[nonce].path for nonce, report in reports if report.has_worked]
+
     def path_outcomes(self) -> dict[ProbePath, tuple[Vip, RoundOutcome]]:
         """Return the best outcome over each path, with a VIP that was asked for."""
         ranking = list(RoundOutcome)
@@ -186,7 +191,7 @@ class PeerProbes:
         self._roster = roster
         self._managed = managed
         self._view = view
-        self._verifier = Verifier(kernel, view, configured, protocol.send, self.paths.expect)
+        self._verifier = Verifier(kernel, view, configured, protocol.send, self.paths)
         self._serves = serves
         self._protocol = protocol
         self._evidence: dict[Point, dict[Address, Evidence]] = {}
@@ -212,9 +217,10 @@ class PeerProbes:
         for point in {*self.verified, *self.unanswered, *self._evidence}:
             if point[0] not in self._view.current.verifiers:
                 self._forget(point)
-        for path in self.paths.known():
+        for path in {*self.paths.known(), *self.paths.proven}:
             if path.peer not in self._view.current.verifiers.get(path.system, ()):
                 self.paths.remove(path)
+                self.paths.proven.discard(path)
                 self._due_paths.pop(path, None)
 
     def stop(self) -> None:
@@ -425,8 +431,13 @@ class PeerProbes:
         self._timers.cancel(self._end)
         ended.stop()
         now = self._clock.seconds()
+        remembered = ended.remembered_paths()
         for path, (vip, found) in ended.path_outcomes().items():
-            if self._should_answer(vip) and self.paths.note(path, vip.point, found, now):
+            if not self._should_answer(vip):
+                continue
+            if path in remembered:
+                self.paths.expect(path)
+            if self.paths.note(path, vip.point, found, now):
                 self._due_paths[path] = None
         again, rotated = [], set()
         for asked, vip, found in ended.outcomes():

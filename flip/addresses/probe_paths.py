@@ -41,10 +41,12 @@ class ProbePaths:
 
     :param can_ask: returns whether a peer is running and able to probe.
     :ivar lost: the paths that no longer work, each with a held data point that has shown it.
+    :ivar proven: all paths that this node has itself seen working, in either direction.
     """
 
     def __init__(self, can_ask: Callable[[str], bool]) -> None:
         self.lost: dict[ProbePath, Point] = {}
+        self.proven: set[ProbePath] = set()
         self._can_ask = can_ask
         self._states: dict[ProbePath, _PathState] = {}
 
@@ -54,19 +56,25 @@ class ProbePaths:
 
     def restore(self, path: ProbePath, lost: Point | None) -> None:
         """Add a path of the previous run, with its entry in `lost` if it had one."""
+        self.proven.add(path)
         self._states[path] = _PathState()
         if lost is not None:
             self._states[path].evidence = Evidence(MISSES)
             self.lost[path] = lost
 
+    def reached(self, path: ProbePath) -> None:
+        """Record that a path has worked in the opposite direction."""
+        self.proven.add(path)
+        self.expect(path)
+
     def expect(self, path: ProbePath) -> None:
-        """Add a path that has worked in the opposite direction, unless its link has one."""
+        """Watch a path that is known to have worked, unless its link has one."""
         if not any(path.shares_link(other) and self._can_ask(other.peer) for other in self._states):
             self._states.setdefault(path, _PathState())
 
     def remove(self, path: ProbePath) -> None:
-        """Forget that a path has ever worked."""
-        del self._states[path]
+        """Stop watching a path."""
+        self._states.pop(path, None)
         self.lost.pop(path, None)
 
     def released(self, point: Point) -> None:
@@ -82,6 +90,7 @@ class ProbePaths:
     def note(self, path: ProbePath, point: Point, found: RoundOutcome, now: float) -> bool:
         """Record the `path_outcome` of a round; return whether the next should follow at once."""
         if found is RoundOutcome.ANSWERED:
+            self.proven.add(path)
             self._supersede(path)
         state = self._states.get(path)
         if state is None:

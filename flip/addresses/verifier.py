@@ -8,7 +8,7 @@ from ipaddress import ip_address
 from twisted.internet.defer import Deferred, DeferredList
 
 from flip.addresses.managed import assignment
-from flip.addresses.probe_paths import ProbePath
+from flip.addresses.probe_paths import ProbePath, ProbePaths
 from flip.addresses.resolution import UNHEARD, is_on_link, source_for
 from flip.addresses.view import ViewHolder, is_probed
 from flip.errors import HookFailed
@@ -24,7 +24,7 @@ class Verifier:
 
     :param configured: returns a data point's members, and its config with an interface.
     :param send: sends a message to a peer.
-    :param reached: called with the way back from an owner whose VIP has replied.
+    :param paths: learns the way back from an owner whose VIP has replied.
     """
 
     def __init__(
@@ -33,13 +33,13 @@ class Verifier:
         view: ViewHolder,
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
         send: Callable[[str, ProbeReport], None],
-        reached: Callable[[ProbePath], None] = lambda path: None,
+        paths: ProbePaths | None = None,
     ) -> None:
         self._kernel = kernel
         self._view = view
         self._configured = configured
         self._send = send
-        self._reached = reached
+        self._paths = paths or ProbePaths(lambda peer: False)
 
     def requested(self, owner: str, request: ProbeRequest) -> None:
         """Probe, and send the report; send nothing if this node cannot probe."""
@@ -77,10 +77,11 @@ class Verifier:
                 bytes.fromhex(mac.replace(":", "")) if mac else self._no_reply(ip, link)
                 for (ip, _), (_, mac) in zip(sources, results, strict=True)
             )
-            self._send(owner, ProbeReport(0, 0, request.nonce, link.mac, macs))
+            path = ProbePath(request.system, interface, ip_address(request.vips[0]).version, owner)
+            worked = path in self._paths.proven
+            self._send(owner, ProbeReport(0, 0, request.nonce, link.mac, macs, has_worked=worked))
             if any(mac for _, mac in results[: len(request.vips)]):
-                version = ip_address(request.vips[0]).version
-                self._reached(ProbePath(request.system, interface, version, owner))
+                self._paths.reached(path)
 
     def _no_reply(self, ip: str, link: Link) -> bytes:
         """Return what to report for an IP that has not replied.

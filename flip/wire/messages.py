@@ -325,7 +325,10 @@ class ProbeRequest(msgspec.Struct, array_like=True, tag=17, gc=False):
 
 
 class ProbeReport(msgspec.Struct, array_like=True, tag=18, gc=False):
-    """The MAC address that asked, and the one that answered for each VIP and for the control."""
+    """The MAC address that asked, and the one that answered for each VIP and for the control.
+
+    :ivar has_worked: whether the two nodes have reached each other on that link before.
+    """
 
     incarnation: Incarnation
     digest: int
@@ -333,6 +336,7 @@ class ProbeReport(msgspec.Struct, array_like=True, tag=18, gc=False):
     asker: Digest
     macs: tuple[Digest, ...]
     updates: tuple[Update, ...] = ()
+    has_worked: bool = False
 
 
 class Ballot(NamedTuple):

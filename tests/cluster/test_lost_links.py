@@ -104,6 +104,25 @@ class LostLinkTests(PeerProbeCase):
             assert_that(self.alarms("n0"))
             world.run(1)
 
+    def test_owner_that_has_lost_its_memory_learns_from_a_peer_that_the_link_has_worked(self):
+        for serving in (2, 3):
+            self.drops = lambda asker, address: False
+            world = self.cut(described([VIP], serving=serving))
+            self.drops = lambda asker, address, owner=world["n0"]: asker == "n0" or owner.held()
+            world["n0"].kill()
+            world.run(15)
+            world["n0"].start()
+            world.await_served("n0", {VIP}, 10)
+            world.run(20)
+            assert_that(self.warning_nodes(), equal_to(["n0", "n1", "n2"]))
+
+    def test_switching_the_probes_off_makes_all_nodes_forget_the_link(self):
+        world = self.cut()
+        self.change(described([VIP], peer_probes=False))
+        world.run(5)
+        self.change(described([VIP]))
+        self.assert_never_lost(LIMIT)
+
     def test_warning_clears_when_a_change_ends_the_probing(self):
         for after in (described([VIP], peer_probes=False), described([VIP], serving=1)):
             self.drops = lambda asker, address: False

@@ -87,7 +87,7 @@ datagrams = st.one_of(
     st.builds(GrantRenewal, incarnations, words, words, ids, digests, leases, digests, updates),
     st.builds(AllGranted, incarnations, words, words, ids, st.booleans(), updates),
     st.builds(ProbeRequest, incarnations, words, words, ids, incarnations, some, digests, updates),
-    st.builds(ProbeReport, incarnations, words, words, digests, some, updates),
+    st.builds(ProbeReport, incarnations, words, words, digests, some, updates, st.booleans()),
 )
 sync_messages = st.one_of(
     st.builds(SyncRequest, incarnations, words, updates, st.lists(digests, max_size=3).map(tuple)),

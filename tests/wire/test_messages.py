@@ -107,7 +107,10 @@ class CodecTests(SynchronousTestCase):
                 ProbeRequest(5, 9, 8, "ip", 2, (b"vip",), b"own", (update,)),
                 [17, 5, 9, 8, "ip", 2, [b"vip"], b"own", raw],
             ),
-            (ProbeReport(5, 9, 8, b"me", (b"",), (update,)), [18, 5, 9, 8, b"me", [b""], raw]),
+            (
+                ProbeReport(5, 9, 8, b"me", (b"",), (update,)),
+                [18, 5, 9, 8, b"me", [b""], raw, False],
+            ),
             (SyncRequest(5, 8, (update,), (b"list",)), [6, 5, 8, raw, [b"list"]]),
             (SyncResponse(5, 8, (update,), {b"list": ("x",)}), [7, 5, 8, raw, {b"list": ["x"]}]),
         ):
