@@ -277,7 +277,7 @@ def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
     """Return a firewall hint for each node in `silent` that responds over UDP but not TCP."""
     roster, reachable = membership.roster, membership.quorum_tracker.reachable
     return {
-        id: f"responds over UDP but not over TCP; check {CHECK_TCP}"
+        id: f"responds over UDP but not over TCP; check {CHECK_TCP}, and that its disk works"
         for id in silent
         if id in roster and roster.present(id) and reachable.get(id)
     }
