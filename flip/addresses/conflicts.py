@@ -264,6 +264,10 @@ class ConflictDetector:
             if self.ready and self._held.holds(point) and not scheduled:
                 self._probe(point)
 
+    def concede(self, point: Point) -> None:
+        """Close the conflict of a data point that this node leaves to the other host (R12)."""
+        self._forget(point)
+
     def memory(self) -> ConflictsMemory:
         """Return the open conflicts."""
         owner, announced = self._owners.get, self._announced_at.get

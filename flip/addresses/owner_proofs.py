@@ -23,7 +23,7 @@ from flip.kernel.interface import Kernel
 from flip.log import Logger
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.proofs import (
     HIGHEST_PENALTY,
     LONGEST_TENURE,
@@ -151,7 +151,11 @@ class OwnerProofs:
 
     def _rank(self, point: Point) -> OwnerRank:
         name, datum = point
-        state = self._reconciler.eligibility.state(name)
+        eligibility = self._reconciler.eligibility
+        if point in self._managed:  # a node that is not ready cannot acquire, but still serves
+            state = eligibility.state_without(name, ExclusionCause.NOT_READY)
+        else:
+            state = eligibility.state(name)
         if state is EligibilityState.RETURNED:
             state = EligibilityState.FIT  # a pending failback is no reason to move a VIP
         penalty = self._reconciler.cluster_view.penalty(self._view.current.config.id, name)

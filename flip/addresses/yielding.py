@@ -189,6 +189,7 @@ class Yielding:
             self._watch(point)
         elif self._peer_is_down:
             self._watch(point)
+            self._conflicts.concede(point)
             self._wanted.mark(*point)
 
     def _watch(self, point: Point) -> None:

@@ -128,7 +128,11 @@ class Eligibility:
 
     def state_without_setting(self, system: str) -> EligibilityState:
         """Return the state that this node would have without a host setting."""
-        causes = self._causes(system) - {ExclusionCause.SETTING}
+        return self.state_without(system, ExclusionCause.SETTING)
+
+    def state_without(self, system: str, ignored: ExclusionCause) -> EligibilityState:
+        """Return the state that this node would have without one cause."""
+        causes = self._causes(system) - {ignored}
         return max((cause.state for cause in causes), default=EligibilityState.FIT)
 
     def _causes(self, system: str) -> set[ExclusionCause]:

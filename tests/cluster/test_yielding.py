@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 from hamcrest import assert_that, empty, equal_to, has_item
 
+from flip.addresses.conflicts import REPORT_DELAY
 from flip.addresses.yielding import MISSES
 from flip.alarms import Severity
 from flip.monitoring.ownership import where
@@ -15,6 +16,7 @@ from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants import NoNeedlessMove, Served
+from flip.wire.eligibility import ExclusionCause
 from flip.wire.proofs import OwnerRank
 from tests.cluster.case import DETECTION, SETTLING, ClusterTestCase, holdings, is_converged
 from tests.cluster.test_muting import Announcements
@@ -146,6 +148,33 @@ class GivingWayTests(PairCase):
         world.observe(announcements)
         world.run(10)
         assert_that(announcements.by, equal_to({STANDBY}))
+
+    def test_owner_that_is_slow_to_become_ready_gets_the_whole_system_back(self):
+        vips = {f"192.0.2.{number}" for number in range(10, 35)}
+        world = self.pair(data=sorted(vips))
+        world.cut_all()
+        world.run_until(lambda: yielded(world), SETTLING)
+        world[OWNER].node.parts.reconciler.eligibility.add(ExclusionCause.NOT_READY, seconds=5)
+        world.run(SETTLING)
+        assert_that(holdings(world), equal_to({OWNER: vips, STANDBY: set()}))
+
+    def test_drained_owner_keeps_its_vips_while_the_standby_is_not_ready(self):
+        world = self.split()
+        world[STANDBY].node.parts.reconciler.eligibility.add(ExclusionCause.NOT_READY)
+        inject(world, f"drain {OWNER}")
+        self.assert_stays(world, ON_OWNER)
+
+    def test_node_that_has_given_way_reports_no_conflict(self):
+        vips = {f"192.0.2.{number}" for number in range(10, 35)}
+        world = self.pair(data=sorted(vips))
+        journal = world[STANDBY].node.parts.journal
+        world.cut_all()
+        world.run_until(lambda: len(yielded(world)) == len(vips), SETTLING)
+        with patch.object(journal, "note_event", wraps=journal.note_event) as noted:
+            world.run(REPORT_DELAY + 0.1)
+        self.assertNotIn("address-conflict", [call.args[0] for call in noted.call_args_list])
+        self.assertNotIn("address-conflict", problems(world, STANDBY))
+        self.assertNotIn("split-brain", problems(world, STANDBY))
 
     def test_health_warns_on_both_nodes_until_gossip_returns(self):
         world = self.split()
