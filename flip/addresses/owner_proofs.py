@@ -42,6 +42,7 @@ class _Challenge(NamedTuple):
     point: Point
     assignment: Assignment
     sent: float
+    was_held: bool
 
 
 class OwnerProofs:
@@ -102,8 +103,10 @@ class OwnerProofs:
         """Ask the peer once to prove that it serves a data point."""
         self._discard(self._has_expired)
         nonce = self._rng.getrandbits(NONCE_BITS)
-        self._challenges[nonce] = _Challenge(point, assignment, self._clock.seconds())
-        self._send(assignment, ProofToken(TokenKind.CHALLENGE, self._rank(point), nonce))
+        rank = self._rank(point)
+        was_held = rank.tenure > 0
+        self._challenges[nonce] = _Challenge(point, assignment, self._clock.seconds(), was_held)
+        self._send(assignment, ProofToken(TokenKind.CHALLENGE, rank, nonce))
 
     def kept(self) -> list[str]:
         """Return the systems in which the peer is giving way to this node."""
@@ -118,7 +121,8 @@ class OwnerProofs:
             token = self._read(data, interface, challenge.assignment)
             if token and token.kind == TokenKind.PROOF and token.nonce == nonce:
                 del self._challenges[nonce]
-                self.proven(challenge.point)
+                if not self._is_overtaken(challenge):
+                    self.proven(challenge.point)
                 return
         for address in self._kernel.places(ip):
             held = self._managed.owner(address)
@@ -127,6 +131,18 @@ class OwnerProofs:
             token = self._read(data, interface, held.assignment)
             if token and token.kind == TokenKind.CHALLENGE:
                 self._answer(held, token)
+
+    def _is_overtaken(self, challenge: _Challenge) -> bool:
+        """Return whether this node has begun to acquire a data point since it sent a challenge.
+
+        Its announcement may then follow the proof, and a release would strand the clients. The next
+        challenge makes the owner announce again.
+        """
+        name, datum = challenge.point
+        holding = self._reconciler.systems[name].holdings.get(datum)
+        if challenge.was_held or challenge.point in self._reconciler.cluster_view.yielded:
+            return False
+        return holding is not None and holding.begun and holding.error is None
 
     def _answer(self, held: ManagedPoint, token: ProofToken) -> None:
         rank = self._rank(held.point)

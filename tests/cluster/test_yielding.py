@@ -119,6 +119,17 @@ class GivingWayTests(PairCase):
             world.run_until(lambda: yielded(world), SETTLING)
         assert_that({call.args[0].ip for call in announce.call_args_list}, equal_to(VIPS))
 
+    def test_proof_that_may_precede_the_standbys_announcement_causes_no_release(self):
+        world = self.pair()
+        world.run(70)
+        proofs = world[STANDBY].node.parts.addresses.proofs
+        rank = proofs._rank
+        world.cut_all()
+        with patch.object(proofs, "_rank", lambda point: rank(point)._replace(tenure=0)):
+            self.await_holdings(world, ON_BOTH, FAILOVER)
+            self.assert_stays(world, ON_BOTH, 0.5)
+        self.await_holdings(world, ON_OWNER, 0.5)
+
     def test_each_node_keeps_its_shard(self):
         world = self.split(type="shard")
         self.assert_stays(world, holdings(world))
