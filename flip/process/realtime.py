@@ -57,14 +57,6 @@ def enter(priority: int) -> str | None:
     return None
 
 
-def follow_main_thread() -> None:
-    """Give the calling thread the main thread's scheduling, if that is permitted."""
-    if hasattr(os, "SCHED_RESET_ON_FORK"):
-        with suppress(OSError):
-            main = os.getpid()
-            os.sched_setscheduler(0, os.sched_getscheduler(main), os.sched_getparam(main))
-
-
 def leave() -> None:
     """Return this process to normal scheduling after `enter`."""
     if hasattr(os, "SCHED_RESET_ON_FORK"):  # clearing this flag requires CAP_SYS_NICE, so keep it

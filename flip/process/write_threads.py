@@ -8,8 +8,6 @@ from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, execute
 
-from flip.process import realtime
-
 BRIEF = 0.005  # seconds for which the reactor waits for a write
 THREADS = 2  # one for the state database, and one for its stale mark
 
@@ -31,14 +29,9 @@ class WriteThreads:
         """Call a function; the result has already fired if that took less than `BRIEF`."""
         if not self._reactor.running:  # a failed start would never receive a later result
             return execute(write)
-        future = self._pool.submit(_at_main_priority, write)
+        future = self._pool.submit(write)
         if wait([future], BRIEF).done:
             return execute(future.result)
         ended: Deferred[None] = Deferred()
         future.add_done_callback(lambda _: self._reactor.callFromThread(ended.callback, None))
         return ended.addCallback(lambda _: future.result())
-
-
-def _at_main_priority(write: Callable[[], T]) -> T:
-    realtime.follow_main_thread()
-    return write()
