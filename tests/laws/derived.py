@@ -30,6 +30,7 @@ HISTORY = {
 OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing")}
 # After the last fence is removed, the timeout stays for what is still being released.
 KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted")}
+EVENTS = ("journal", "_writer", "_history")  # their texts describe the past
 RANDOM = ("consensus", "_loop", "interval")
 # The longest hook timeout never drops, because hooks of an earlier configuration may still run.
 ONLY_RISES = {("guard", "_longest"), ("guard", "_fallback", "_lock", "longest")}
@@ -103,6 +104,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 expected != value
                 and "object" not in (value, expected)
                 and HISTORY.isdisjoint(path)
+                and path[:3] != EVENTS
                 and path[-3:] != RANDOM
                 and not (expected == 0 and path in KEPT)
                 and not (path in ONLY_RISES and expected < value)
