@@ -63,7 +63,9 @@ class FailbackRespected(Invariant):
         configs = (machine.config for machine in self.world.machines.values())
         systems = [one for config in configs for one in config.systems.values() if one.failback]
         self._waits = {one.name for one in systems}
-        self._penalizing = {one.name for one in systems if any(c.can_demote for c in one.checks)}
+        self._penalizing = {
+            system.name for system in systems if any(check.can_demote for check in system.checks)
+        }
 
     def reconfigured(self, machine: Machine) -> None:
         """Follow the systems that have a `failback` now."""
