@@ -3,7 +3,6 @@
 import json
 import subprocess
 from itertools import product
-from pathlib import Path
 from signal import SIGTERM
 
 from hamcrest import (
@@ -17,7 +16,6 @@ from hamcrest import (
     not_,
     string_contains_in_order,
 )
-from twisted.trial.unittest import SkipTest
 
 import flip
 from flip.demo import records
@@ -26,11 +24,10 @@ from flip.demo.workspace import TRACEBACK
 from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
+from tests.end_to_end.releases import ROOT, installed_release
 from tests.launcher import BIN
-from tests.required import require
 
 FORCE = ("--yes", "--force")
-ROOT = Path(__file__).resolve().parent.parent.parent
 
 
 class ReleaseTestCase(DaemonTestCase):
@@ -39,16 +36,8 @@ class ReleaseTestCase(DaemonTestCase):
     release = "8b399aa"
 
     def prepare(self, cluster):
-        require("git")
         self.nodes = cluster
-        self.old = self.nodes.root / self.release
-        self.old.mkdir()
-        args = ["git", "-C", ROOT, "archive", self.release, "flip", "twisted"]
-        archive = subprocess.run(args, capture_output=True, check=False)
-        if archive.returncode:
-            raise SkipTest(f"this checkout does not have commit {self.release}")
-        subprocess.run(["tar", "-x", "-C", self.old], input=archive.stdout, check=True)
-        (self.old / "PKG-INFO").write_text(f"Name: flip\nVersion: {self.release}\n")
+        self.old = installed_release(self.release)
         self.path = self.nodes.write()
 
     def start(self, id, *, old):

@@ -1,0 +1,35 @@
+"""Earlier releases of flip, from this checkout's history."""
+
+import atexit
+import compileall
+import shutil
+import subprocess
+import tempfile
+from functools import cache
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
+
+from tests.required import require
+
+ROOT = Path(__file__).resolve().parent.parent.parent
+
+
+@cache
+def installed_release(commit):
+    """Return a directory with the code of a commit, which all tests of this process share.
+
+    It is compiled, like any installation. Otherwise each start may compile it again, which on a
+    busy machine outlasts the grace period of `flip restart`.
+    """
+    require("git")
+    args = ["git", "-C", ROOT, "archive", commit, "flip", "twisted"]
+    archive = subprocess.run(args, capture_output=True, check=False)
+    if archive.returncode:
+        raise SkipTest(f"this checkout does not have commit {commit}")
+    directory = Path(tempfile.mkdtemp(prefix=f"flip-{commit}-"))
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    (directory / "PKG-INFO").write_text(f"Name: flip\nVersion: {commit}\n")
+    compileall.compile_dir(directory, quiet=1)
+    return directory
