@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Mapping
 from itertools import compress
@@ -11,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
-from flip.config import Config
+from flip.config import Config, System
 from flip.log import LISTED, Logger
 from flip.plurals import portion
 from flip.reconciler.candidates import (
@@ -31,6 +32,8 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 NOBODY = "no node"
+GOSSIP_MARGIN = 0.5  # seconds for a check's result to reach the peers
+LONGEST_SKEW = 3.0  # seconds for which a demoted owner may wait for its peers' checks
 
 _log = Logger()
 
@@ -69,6 +72,8 @@ class SystemPlacement:
         self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
         self._stand_ins: dict[str, str] = {}  # by data point whose intended owner is not able
         self._urgent = False  # this node is broken, and hands over to those stand-ins
+        self._penalties: dict[str, int] = {}  # as of the last update, without zeros
+        self._penalties_changed = -math.inf
         self._configure(config)
 
     def _configure(self, config: Config) -> None:
@@ -165,6 +170,7 @@ class SystemPlacement:
         returned: peers may not know of them yet, and would compute different owners. A node that is
         merely displaced by a better candidate does not count as lost.
         """
+        unsettled = self._track_penalties()
         if self._eligible is None or self._due:
             self._place(eligible)
             return
@@ -173,8 +179,27 @@ class SystemPlacement:
             self._place(self._eligible & eligible or eligible)
         if eligible == self._eligible and not self._stayed:
             self.stop()
+        elif self._eligible and not self._stayed:  # the present owners can serve meanwhile
+            self._timers.ensure(max(self._system.delay, unsettled), self._delayed)
         else:
             self._timers.ensure(self._system.delay, self._delayed)
+
+    def _track_penalties(self) -> float:
+        """Return the seconds until every node has had time to find what changed a penalty."""
+        skew = check_skew(self._system)
+        if not skew:
+            return 0.0
+        now = self._clock.seconds()
+        name = self._system.name
+        penalties = {
+            id: penalty
+            for id in self._cluster_view.eligibility_states(name)
+            if (penalty := self._cluster_view.penalty(id, name))
+        }
+        if penalties != self._penalties:
+            self._penalties = penalties
+            self._penalties_changed = now
+        return self._penalties_changed + skew - now
 
     def _delayed(self) -> None:
         self._due = True
@@ -288,3 +313,14 @@ class SystemPlacement:
                 target=now(datum) or NOBODY,
                 source=before.get(datum, NOBODY),
             )
+
+
+def check_skew(system: System) -> float:
+    """Return how far apart the nodes may notice that a shared backend is slow, or has recovered.
+
+    Moving any sooner would hand the resources to the node that happens to check last, and back.
+    """
+    periods = [
+        max(check.interval, check.timeout) for check in system.checks if check.timeout_penalty
+    ]
+    return min(max(periods) + GOSSIP_MARGIN, LONGEST_SKEW) if periods else 0.0

@@ -17,7 +17,6 @@ CLUSTERS = {3: "three nodes", 2: "witness pair"}
 
 
 HANDOVER = Limitation("handover gap", 0.1)  # two handovers
-ROUND_TRIP = Limitation("moves and returns", 2 * HANDOVER.excess)
 NO_MOVE = Limitation("only reported", inf)
 
 
@@ -47,7 +46,7 @@ SCENARIOS = {
     "slow-owner": Scenario(
         "slow check on the owner", host_faults.SlowOwnerCheck, HANDOVER, period=PERIOD
     ),
-    "slow-all": Scenario("slow check on all", host_faults.SlowChecks, ROUND_TRIP, period=PERIOD),
+    "slow-all": Scenario("slow check on all", host_faults.SlowChecks, period=PERIOD),
     "second-lan": Scenario(
         "second LAN lost", network_faults.SecondLanLost, NO_MOVE, after_probe=True
     ),

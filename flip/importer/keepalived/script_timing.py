@@ -42,7 +42,8 @@ def _timeout_effect(check: Mapping[str, Any], tracker: Tracker) -> str | None:
     if check.get("timeout_penalty"):
         return (
             'does not stop keepalived, so it only demotes the node ("timeout_penalty"). flip then'
-            " moves the addresses without waiting for three advertisements."
+            " moves the addresses unless the other nodes are demoted too within one run, at most"
+            " 3 s."
         )
     if "timeout_penalty" in check:
         return (
