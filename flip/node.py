@@ -23,6 +23,7 @@ from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.lease_server import LeaseServer
 from flip.exclusive.transport import LeaseTransport
 from flip.exclusive.voter import Voter
+from flip.exclusive.voter_poll import VoterPoll
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.journal.writer import RETRY
@@ -227,6 +228,7 @@ class Node(OrderedService):
             Component("lease server", stop=parts.lease_server.stop, switch=self._switch_voter),
             Component("lease voter", start=self._switch_voter),  # the hold-down may have resumed
             Component("hook processes", stop=self._kill_hooks),
+            Component("voter poll", stop=self._voter_poll.stop),
             Component("lease client", stop=parts.lease_client.stop),
             Component(
                 "reconciler",
@@ -362,6 +364,7 @@ class Node(OrderedService):
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
+        self._voter_poll = VoterPoll(reactor, transport, membership.roster, boot)
         reconciler = Reconciler(
             config,
             reactor,
@@ -370,6 +373,7 @@ class Node(OrderedService):
             runner=addresses.dispatcher,
             hooks=self._hooks,
             grants=leases,
+            voter_poll=self._voter_poll,
             is_local=self._is_local,
         )
         self.shutdown = Shutdown(reactor, membership, reconciler)

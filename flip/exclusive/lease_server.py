@@ -15,7 +15,9 @@ from flip.log import Logger
 from flip.timers import Timers
 from flip.wire.messages import (
     AllGranted,
+    CanGrant,
     GrantAnswer,
+    GrantPoll,
     GrantRelease,
     GrantRenewal,
     GrantRequest,
@@ -46,6 +48,10 @@ class LeaseServer:
         self._persist = persist
         self._timers = Timers(clock)
         self._last_allowed: dict[tuple[str, str], float] = {}
+        self._polls: dict[
+            tuple[str, str], int
+        ] = {}  # nonces that await a sync, by owner and system
+        transport.answer(GrantPoll, self._polled)
         transport.answer(GrantRequest, self._requested)
         transport.answer(GrantRenewal, self._renewed)
         transport.answer(GrantRelease, self._released)
@@ -83,6 +89,21 @@ class LeaseServer:
     def _released(self, sender: str, release: GrantRelease) -> None:
         now = self._clock.seconds()
         self._award(self.voter.release(sender, release.system, release.points, now))
+
+    def _polled(self, sender: str, poll: GrantPoll) -> None:
+        """Test the disk with the write that a grant needs. Concurrent polls share that write."""
+        if poll.system not in self.voter.systems or self.voter.abstains(self._clock.seconds()):
+            return
+        is_syncing = bool(self._polls)
+        self._polls[sender, poll.system] = poll.nonce
+        if not is_syncing:
+            self._persist({}).addCallback(self._answer_polls)
+
+    def _answer_polls(self, durable: bool) -> None:
+        polls, self._polls = self._polls, {}
+        if durable:
+            for (owner, system), nonce in polls.items():
+                self._transport.send(owner, CanGrant(0, 0, nonce, system))
 
     def _expire(self) -> None:
         self._award(self.voter.expire(self._clock.seconds()))

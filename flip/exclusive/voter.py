@@ -227,7 +227,8 @@ class Voter:
             if point[1] in self._data.get(point[0], ()) and point not in self._awarded
         }
 
-    def _abstains(self, now: float) -> bool:
+    def abstains(self, now: float) -> bool:
+        """Return whether this voter ignores all requests (E4)."""
         return now < self._hold_down_until or self.barred()
 
     def objection(self, request: GrantRequest | GrantRenewal) -> str | None:
@@ -249,7 +250,7 @@ class Voter:
         """Grant, renew or refuse each claim; return None if the request must be ignored."""
         name, prolonged = request.system, self.prolonged(sender, request, now)
         admitted = self._admits(sender, request)
-        if self._abstains(now) or not (admitted or prolonged):
+        if self.abstains(now) or not (admitted or prolonged):
             return None
         reply = Reply()
         for datum, number in request.points:
@@ -289,7 +290,7 @@ class Voter:
         Return None if the request must be ignored.
         """
         name = renewal.system
-        if self._abstains(now):
+        if self.abstains(now):
             return None
         if not self._admits(sender, renewal):  # a mismatch makes the sender name its claims
             return False if self.prolonged(sender, renewal, now) else None
@@ -382,7 +383,7 @@ class Voter:
 
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
         # A request that cannot be granted is dropped; its claimant will repeat it.
-        if self._abstains(now):
+        if self.abstains(now):
             self._waiting.clear()
             return []
         awards = []

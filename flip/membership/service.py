@@ -37,6 +37,7 @@ from flip.observers import call_each
 from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
+    GRANT_POLLS,
     INCARNATIONS,
     MANUAL_FAILBACK,
     PEER_PROBES,
@@ -237,7 +238,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=PEER_PROBES | SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK,
+            features=PEER_PROBES | SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | GRANT_POLLS,
         )
         self.own = OwnRecord(
             self.roster,

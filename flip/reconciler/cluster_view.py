@@ -536,21 +536,23 @@ class ClusterView:
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
 
-    def withholding_voters(self, system: str) -> list[str]:
-        """Return the voters that cannot grant a lease, if no next owner would get one.
+    def waits_for_voters(self, system: str) -> bool:
+        """Return whether this node hands a system over only if the voters can grant a new lease.
 
         Renewals need no disk, so a healthy owner can keep serving. Any other has nothing to keep.
         """
-        settings = self._config.systems[system]
-        if not settings.exclusive:
+        is_exclusive = self._config.systems[system].exclusive
+        return is_exclusive and self._state(self._config.id, system) < EligibilityState.FAILING
+
+    def withholding_voters(self, system: str) -> list[str]:
+        """Return the voters that report that they cannot grant, if that prevents a handover."""
+        if not self.waits_for_voters(system):
             return []
         roster = self._roster
-        present = [id for id in settings.voters if id in roster and roster.present(id)]
+        voters = self._config.systems[system].voters
+        present = [id for id in voters if id in roster and roster.present(id)]
         withholding = [id for id in present if withholds_grants(roster[id].record)]
-        if len(present) - len(withholding) >= majority(len(settings.voters)):
-            return []
-        is_healthy = self._state(self._config.id, system) < EligibilityState.FAILING
-        return withholding if is_healthy else []
+        return withholding if len(present) - len(withholding) < majority(len(voters)) else []
 
     def replaced(self, system: str, datum: str) -> bool:
         """Return whether this node may release a replica: unless broken, it waits for a new one."""

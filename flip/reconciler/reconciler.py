@@ -18,6 +18,7 @@ from flip.config import Config, System
 from flip.errors import CannotRelease
 from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.permit import UnrestrictedPermit
+from flip.exclusive.voter_poll import VoterPoll
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.dissemination import SMALL
@@ -72,6 +73,7 @@ class Reconciler:
     :param hooks: the `alive` and `down` hooks of each of this node's systems.
     :param grants: the lease client for exclusive systems.
     :param is_local: returns whether this host has an IP address.
+    :param voter_poll: without it, an exclusive handover relies on what the voters gossip.
     """
 
     def __init__(
@@ -85,7 +87,9 @@ class Reconciler:
         grants: LeaseClient,
         *,
         is_local: Callable[[str], bool] = lambda ip: False,
+        voter_poll: VoterPoll | None = None,
     ) -> None:
+        self.voter_poll = voter_poll
         self._config = config
         self._clock = clock
         self._membership = membership
@@ -175,6 +179,7 @@ class Reconciler:
             permit=UnrestrictedPermit() if permit is None else permit,
             runner=self._runner if permit is None else permit.guard,
             verify_runner=self._runner,
+            voter_poll=self.voter_poll,
         )
 
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:
@@ -257,6 +262,8 @@ class Reconciler:
         self._membership.on_voted_down(self._voted_down)
         self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._lease_changed)
+        if self.voter_poll is not None:
+            self.voter_poll.observers.append(self._poll_ended)
         self.readiness.update()
 
     def remembering(self) -> Parts:
@@ -438,6 +445,10 @@ class Reconciler:
     def _lease_changed(self, system: str, data: Iterable[str]) -> None:
         if not self._timers.stopped and system in self.systems:
             self.systems[system].mark(data)
+
+    def _poll_ended(self, system: str) -> None:
+        if not self._timers.stopped and system in self.systems:
+            self.systems[system].mark_all()
 
     def _voted_down(self) -> None:
         """Handle being voted down, before the refutation is sent, so that it carries the result."""

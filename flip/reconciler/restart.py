@@ -196,6 +196,19 @@ class RestartConditions:
             return "a notify script is running"
         return "a state hook is running" if self._state_hooks.running else None
 
+    def unconfirmed(self) -> str | None:
+        """Poll the voters of the exclusive systems that it serves; return what is open, or None."""
+        view = self._reconciler.cluster_view
+        poll = self._reconciler.voter_poll
+        unconfirmed = []
+        for name, system in self._reconciler.systems.items():
+            serves = Phase.HELD in system.claims().values()
+            # If the voters have reported their trouble, `lost_by_releasing` refuses the restart.
+            must_ask = serves and view.waits_for_voters(name) and not view.withholding_voters(name)
+            if must_ask and poll is not None and not poll.confirm(system.system):
+                unconfirmed.append(name)
+        return f"the voters of {few(unconfirmed)} have not answered" if unconfirmed else None
+
     def untaken(self, vacated: Collection[str]) -> str | None:
         """Return which of these systems has a data point that no peer holds yet, or None."""
         view, systems = self._reconciler.cluster_view, self._reconciler.systems
@@ -251,6 +264,8 @@ class RestartConditions:
             shared = name in config.systems and len(config.servers_of(name)) > 1
             if has_quorum and shared and view.able_to_serve(name).isdisjoint(peers):
                 return f"it has to release {name}, and no other node can take over"
+            if voters := view.withholding_voters(name):
+                return f"it has to release {name}, and {few(voters)} cannot grant a new lease"
         return None
 
     def lost_by_absence(self, seconds: float) -> str | None:
@@ -458,7 +473,7 @@ class GracefulRestart:
         if not releasing and (stuck := self._conditions.stuck(self._vacated)):
             raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
         if not ahead:
-            busy = self._conditions.busy(self._vacated)
+            busy = self._conditions.busy(self._vacated) or self._conditions.unconfirmed()
             if busy is not None:
                 self._idle_since = now
             elif now < self._idle_since + HANDOVER_LIMIT:

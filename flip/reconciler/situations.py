@@ -9,6 +9,7 @@ from functools import cached_property
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.exclusive.permit import Permit
+from flip.exclusive.voter_poll import VoterPoll
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import SERVING, ClusterView, RivalClaims
 from flip.reconciler.decision import Situation, Step, decide
@@ -27,6 +28,7 @@ class Situations:
         even if no other can: it could not drop the claim again.
     :param excluded: whether this node must not serve, even without quorum or a next owner.
     :param ready: whether it has quorum and is ready, even if its own health is still unknown.
+    :param voter_poll: confirms that the next owner of an exclusive data point can get a lease.
     """
 
     system: System
@@ -41,6 +43,7 @@ class Situations:
     equipped: bool = field(default=True, kw_only=True)
     excluded: bool = field(default=False, kw_only=True)
     ready: bool = field(default=False, kw_only=True)
+    voter_poll: VoterPoll | None = field(default=None, kw_only=True)
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
@@ -138,8 +141,6 @@ class Situations:
         self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, checked: bool
     ) -> Situation:
         cluster_view, placement, name = self.cluster_view, self.placement, self.system.name
-        single_owner = self.system.type in ONE_OWNER
-        owner = placement.next_owner(datum)
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
         assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
@@ -160,11 +161,24 @@ class Situations:
             or self._displaced
             or (begins and not (rivals.blocked or rivals.first)),
             outranking=rivals.outranking,
-            heir_ready=(owner is not None and cluster_view.ready(owner, name, datum))
-            if single_owner
-            else self._replaced(datum, holding),
+            heir_ready=self._is_heir_ready(datum, holding, assigned=assigned),
             permitted=permitted and (checked or not begins),
         )
+
+    def _is_heir_ready(self, datum: str, holding: Holding, *, assigned: bool) -> bool:
+        if self.system.type not in ONE_OWNER:
+            return self._replaced(datum, holding)
+        heir = self.placement.next_owner(datum)
+        if heir is None or not self.cluster_view.ready(heir, self.system.name, datum):
+            return False
+        hands_over = holding.phase is Phase.HELD and not assigned
+        return not hands_over or self._voters_allow_handover
+
+    @cached_property
+    def _voters_allow_handover(self) -> bool:
+        if self.voter_poll is None or not self.cluster_view.waits_for_voters(self.system.name):
+            return True
+        return self.voter_poll.confirm(self.system)
 
     def _replaced(self, datum: str, holding: Holding) -> bool:
         """Return False for a surplus replica that must stay until a peer has one."""

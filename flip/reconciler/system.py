@@ -18,6 +18,7 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.errors import HookFailed
 from flip.exclusive.permit import Permit
+from flip.exclusive.voter_poll import VoterPoll
 from flip.journal.journal import EventDetails, Held, Journal
 from flip.log import Logger
 from flip.programs.call import Hook, pause
@@ -80,6 +81,7 @@ class SystemReconciler:
         permit: Permit,
         runner: Runner,
         verify_runner: Runner,
+        voter_poll: VoterPoll | None = None,
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
@@ -93,6 +95,7 @@ class SystemReconciler:
         self._journal = journal
         self._conflict_check = conflict_check
         self._permit = permit
+        self._voter_poll = voter_poll
         self._verify_runner = verify_runner
         self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
@@ -453,6 +456,7 @@ class SystemReconciler:
             equipped=table.equipped,
             excluded=self._excluded,
             ready=self._ready,
+            voter_poll=self._voter_poll,
         )
 
     def _announcing(self, datum: str, holding: Holding) -> bool:

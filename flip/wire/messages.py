@@ -31,6 +31,7 @@ PEER_PROBES = 1  # the bit of `Record.features` for `ProbeRequest`
 SERVICES = 2  # the bit for `units` and the other settings that came with it
 ROLE_ANSWERS = 4  # the bit for `standby` and `timeout_penalty`
 MANUAL_FAILBACK = 8  # the bit for the `failbacks` of a revision
+GRANT_POLLS = 16  # the bit for `GrantPoll`
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
 
@@ -311,6 +312,26 @@ class GrantQuery(msgspec.Struct, array_like=True, tag=11, gc=False):
     updates: tuple[Update, ...] = ()
 
 
+class GrantPoll(msgspec.Struct, array_like=True, tag=19, gc=False):
+    """An owner's question whether a voter could grant a new lease. Only a yes is answered."""
+
+    incarnation: Incarnation
+    digest: int
+    nonce: int
+    system: Name
+    updates: tuple[Update, ...] = ()
+
+
+class CanGrant(msgspec.Struct, array_like=True, tag=20, gc=False):
+    """A voter's response to the `GrantPoll` with this `nonce`: it has just synced its grants."""
+
+    incarnation: Incarnation
+    digest: int
+    nonce: int
+    system: Name
+    updates: tuple[Update, ...] = ()
+
+
 class ProbeRequest(msgspec.Struct, array_like=True, tag=17, gc=False):
     """An owner's request to resolve packed IPs on the link of the data point at index `place`."""
 
@@ -421,7 +442,16 @@ class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):
     incarnation: Incarnation = 0
 
 
-GrantMessage = GrantRequest | GrantAnswer | GrantRelease | GrantQuery | GrantRenewal | AllGranted
+GrantMessage = (
+    GrantRequest
+    | GrantAnswer
+    | GrantRelease
+    | GrantQuery
+    | GrantRenewal
+    | AllGranted
+    | GrantPoll
+    | CanGrant
+)
 Datagram = Ping | Ack | PingReq | Nack | Gossip | GrantMessage | ProbeRequest | ProbeReport
 SyncMessage = SyncRequest | SyncResponse | ConsensusRequest | ConsensusResponse | KeyRevoked
 

@@ -1,8 +1,10 @@
 """Clusters whose disks hang, as during a snapshot."""
 
-from hamcrest import assert_that, empty, equal_to, has_item
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item
+from twisted.internet.defer import Deferred
 
 from flip.alarms import AlarmCode
+from flip.errors import CannotRestart
 from flip.journal.writer import OVERDUE
 from flip.monitoring.status import status
 from tests.cluster.case import SETTLING, holdings
@@ -55,6 +57,34 @@ class HungDiskTests(CommandLineCase):
         assert_that(self.owners(), equal_to(["n0"]))
         self.world["n2"].disk.resume()
         self.await_owners("n1")
+
+    def test_exclusive_handover_waits_from_the_first_moment_of_a_freeze(self):
+        self.start(1, type="failover", exclusive=True)
+        self.await_owners("n0")
+        began = self.world.now
+        self.fault("hang-disk n1,n2", 0)
+        self.fault("drain n0", 30)
+        assert_that(self.hooks_since(began), empty())
+        self.resume()
+        self.await_owners("n1")
+
+    def test_exclusive_handover_ignores_a_frozen_minority(self):
+        self.start(1, type="failover", exclusive=True)
+        self.await_owners("n0")
+        self.fault("hang-disk n2", 0)
+        self.fault("drain n0", 0.5)
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_restart_of_an_exclusive_owner_is_refused_in_a_freeze_of_its_voters(self):
+        self.start(1, type="failover", exclusive=True)
+        self.await_owners("n0")
+        began = self.world.now
+        self.fault("hang-disk n1,n2", 0)
+        prepared = Deferred.fromCoroutine(self.world["n0"].node.restart.prepare())
+        self.world.run(15)
+        refusal = self.failureResultOf(prepared, CannotRestart)
+        assert_that(str(refusal.value), contains_string("cannot grant a new lease"))
+        assert_that(self.hooks_since(began), empty())
 
     def test_unhealthy_exclusive_owner_does_not_wait_for_the_voters(self):
         self.start(1, type="failover", exclusive=True, check={"tcp": "127.0.0.1:80"})

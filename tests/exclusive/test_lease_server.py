@@ -20,9 +20,11 @@ from flip.exclusive.voter import Voter
 from flip.journal.grant_store import Grant
 from flip.wire.messages import (
     AllGranted,
+    CanGrant,
     ClaimNumber,
     GrantAnswer,
     GrantMessage,
+    GrantPoll,
     GrantQuery,
     GrantRelease,
     GrantRenewal,
@@ -324,3 +326,34 @@ class LongerLeaseTests(HoldDownTestCase):
     def test_forced_reconfiguration_starts_the_hold_down_again(self):
         found = self.ends(lambda revision: True, (1_000_000, 20))
         assert_that(found, equal_to([1 + kept(20)]))
+
+
+class PollTests(LeaseServerTestCase):
+    """A voter's answer to the question whether it could grant a lease."""
+
+    def poll(self, nonce, system="ip"):
+        self.wire.deliver("flip1", GrantPoll(0, 0, nonce, system))
+
+    def test_repeated_polls_share_one_sync_and_the_latest_is_answered(self):
+        self.disk = write = Deferred()
+        self.poll(1)
+        self.disk = None  # a second write would succeed at once
+        self.poll(2)
+        assert_that(self.sent(CanGrant), equal_to([]))
+        write.callback(True)
+        assert_that(self.sent(CanGrant), equal_to([("flip1", CanGrant(0, 0, 2, "ip"))]))
+
+    def test_failed_sync_is_not_answered(self):
+        self.disk = Deferred()
+        self.poll(1)
+        self.disk.callback(False)
+        assert_that(self.sent(CanGrant), equal_to([]))
+
+    def test_voter_in_hold_down_does_not_answer(self):
+        self.lease_server.voter.switch(self.config, 1.5, hold_down_until=10.0)
+        self.poll(1)
+        assert_that(self.sent(CanGrant), equal_to([]))
+
+    def test_poll_about_a_foreign_system_is_ignored(self):
+        self.poll(1, "other")
+        assert_that(self.sent(CanGrant), equal_to([]))
