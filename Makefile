@@ -124,7 +124,7 @@ bench: $(STAMP)  ## check every performance target, and print tables
 failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install keepalived serf ...)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover --parallel $(PARALLEL)
 
-partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 8 minutes)
+partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
 
 clean:           ## remove all generated files

@@ -65,7 +65,7 @@ def main() -> int:
         "--faults", nargs="+", choices=SCENARIOS, metavar="FAULT", help=", ".join(SCENARIOS)
     )
     parser.add_argument("--nodes", nargs="+", type=int, choices=CLUSTERS, help="cluster sizes")
-    parser.add_argument("--parallel", type=int, default=12, help="labs at once (%(default)s)")
+    parser.add_argument("--parallel", type=int, default=6, help="labs at once (%(default)s)")
     parser.add_argument("--logs", type=Path, help="keep logs and timelines in this directory")
     args = parser.parse_args()
     if args.parallel < 1:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 
 from benchmarks.failover.faults import LOSS, STABLE_LIMIT
@@ -57,6 +58,22 @@ class ArpLoss(SwitchFault):
         self.network.drop_matching(["ether type arp"], LOSS)
         # An idle LAN has too few ARP frames to show the loss. These update no cache.
         self.network.client.popen("arping", "-q", "-D", "-I", INTERFACE, UNUSED)
+
+
+class AnnouncementLoss(ArpLoss):
+    """The same loss, but the nodes already know the client's MAC addresses, like a router's.
+
+    Otherwise a new owner's kernel would have to ask for them. Each lost attempt adds a second to
+    the outage of either program, which hides the difference between their announcements.
+    """
+
+    def prepare(self) -> None:
+        client = self.network.client
+        addresses = {INTERFACE: client.address, SECOND: second_address(client).partition("/")[0]}
+        for interface, ip in addresses.items():
+            (link,) = json.loads(client.run("ip", "-json", "link", "show", interface).stdout)
+            for node in self.network.nodes:
+                node.run("ip", "neigh", "replace", ip, "lladdr", link["address"], "dev", interface)
 
 
 class LateAddress(PartialFault):

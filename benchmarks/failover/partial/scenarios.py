@@ -57,6 +57,6 @@ SCENARIOS = {
     "frozen-disk-crash": Scenario("frozen disk, then crash", host_faults.FrozenDisk, crash=True),
     "full-disk-crash": Scenario("full disk, then crash", host_faults.FullDisk, crash=True),
     "arp-loss-crash": Scenario(
-        f"{LOSS} % ARP loss, then crash", network_faults.ArpLoss, crash=True
+        f"{LOSS} % ARP loss, then crash", network_faults.AnnouncementLoss, crash=True
     ),
 }
