@@ -69,7 +69,9 @@ def main() -> int:
     parser.add_argument("commit", help="the earlier build")
     parser.add_argument("--runs", type=int, default=15, help="crashes per cell (%(default)s)")
     parser.add_argument("--realtime", action="store_true", help="real-time priority for the labs")
+    parser.add_argument("--vips", nargs="+", type=int, choices=SIZES, help="only these sizes")
     args = parser.parse_args()
+    sizes = {vips: SIZES[vips] for vips in args.vips or SIZES}
     if args.runs < MIN_RUNS:
         parser.error(f"--runs must be at least {MIN_RUNS}")
     if lacking := missing(["ip", "bridge", "nft"]) or unavailable():
@@ -78,7 +80,7 @@ def main() -> int:
     compileall.compile_dir(ROOT / "flip", quiet=1)
     wanted = [
         Trial(build + timers, "crash", vips, run, one_owner=True, brief=True)
-        for vips, timers in SIZES.items()
+        for vips, timers in sizes.items()
         for run in range(1, args.runs + 1)
         for build in BUILDS
     ]
@@ -100,7 +102,7 @@ def main() -> int:
         gaps.setdefault((trial.addresses, trial.program), []).append(outcome.gap.median)
     rows = [["VIPs", "timers", "this checkout", args.commit, "difference (95 %)", "verdict"]]
     slower = False
-    for vips, timers in SIZES.items():
+    for vips, timers in sizes.items():
         new, old = (gaps[vips, build + timers] for build in BUILDS)
         rows.append(row(vips, new, old))
         slower |= is_slower(new, old)
