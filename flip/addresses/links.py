@@ -183,7 +183,8 @@ class LinkMonitor:
         """Stay ineligible until the first `evaluate`, or peers would see this node recover."""
         if self._subnets is not None:
             self._subnets.restore(memory.subnets)
-        if self._initialized:
+        if self._initialized:  # the kernel has answered at once, before these subnets were known
+            self._check_settings()
             return
         self._resumed, self._lost = True, dict(memory.lost)
         self._problems = {name: (problem, since) for name, problem, since in memory.problems}

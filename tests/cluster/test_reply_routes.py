@@ -1,6 +1,7 @@
 """A node without a route for replies serves only if no other node can."""
 
 from hamcrest import assert_that, empty, equal_to, has_item
+from twisted.internet.defer import succeed
 
 from flip.kernel.interface import Address
 from flip.monitoring.status import status
@@ -82,6 +83,19 @@ class ReplyRouteTests(PeerProbeCase):
         world["n0"].kill()
         world.run(5)
         world["n0"].start()
+        self.assert_stays("n1", 8)
+
+    def test_restarted_node_stays_ineligible_if_the_kernel_answers_at_once(self):
+        self.lose_routes(described([VIP]))
+        start = SimulatedKernel.start
+
+        def start_at_once(kernel):
+            start(kernel)
+            return succeed(None)
+
+        self.patch(SimulatedKernel, "start", start_at_once)
+        self.patch(SimulatedKernel, "watch_settings", lambda kernel, changed: None)
+        self.inject("upgrade n0")
         self.assert_stays("n1", 8)
 
     def test_uplink_whose_route_comes_with_the_vip_follows_a_drain(self):
