@@ -21,27 +21,38 @@ from flip.journal.grant_store import STUCK
 from flip.membership.roster import Roster
 from flip.observers import call_each
 from flip.timers import Timers
+from flip.wire.impairments import withholds_grants
 from flip.wire.messages import GRANT_POLLS, CanGrant, GrantPoll
 
-RETRY = 0.1  # seconds after which a silent voter is asked again
+RETRY = 0.2  # seconds after which a silent voter is asked again
 VALID = 1.0  # seconds for which a majority's answers allow a release
+PATIENCE = 5.0  # seconds after which a poll is overdue
 
 
 @dataclass
-class _Round:
-    """One poll of a system's voters. It is given up at `deadline`, because its answers age."""
+class _Poll:
+    """The open poll of one system's voters.
+
+    :ivar answered: when each voter has answered.
+    :ivar wanted: whether anything has waited for it since the last review.
+    """
 
     nonce: int
     voters: tuple[str, ...]
-    deadline: float
-    answered: set[str] = field(default_factory=set)
+    answered: dict[str, float] = field(default_factory=dict)
+    wanted: bool = True
+    overdue: bool = False
+
+    def silent(self, now: float) -> list[str]:
+        """Return the voters without a recent answer."""
+        return [id for id in self.voters if now - self.answered.get(id, -math.inf) >= STUCK]
 
 
 class VoterPoll:
     """The polls of this node's exclusive systems.
 
     :param boot: this run's boot ID, which keeps an answer to an earlier run from matching.
-    :ivar observers: called with a system's name when its poll has succeeded or was given up.
+    :ivar observers: called with a system's name when whatever waits must call `confirm` again.
     """
 
     def __init__(
@@ -52,54 +63,74 @@ class VoterPoll:
         self._transport = transport
         self._roster = roster
         self._nonces = count(boot // 2)
-        self._rounds: dict[str, _Round] = {}
+        self._polls: dict[str, _Poll] = {}
         self._valid_until: dict[str, float] = {}
         self._timers = Timers(clock)
         transport.answer(CanGrant, self._answered)
 
     def confirm(self, system: System) -> bool:
         """Return whether a majority has just answered. If not, ask, and notify the observers."""
-        now = self._clock.seconds()
-        if now < self._valid_until.get(system.name, -math.inf):
+        name = system.name
+        if self._clock.seconds() < self._valid_until.get(name, -math.inf):
             return True
-        running = self._rounds.get(system.name)
-        if running is None or running.voters != system.voters:
-            self._rounds[system.name] = _Round(next(self._nonces), system.voters, now + STUCK)
-            self._timers.start(0, self._ask, system.name)
+        if name not in self._polls or self._polls[name].voters != system.voters:
+            self._polls[name] = _Poll(next(self._nonces), system.voters)
+            self._timers.start(0, self._ask, name)
+            self._timers.start(PATIENCE, self._review, name)
+        self._polls[name].wanted = True
         return False
+
+    def overdue_voters(self, system: str) -> list[str]:
+        """Return the voters for which a handover has been waiting for too long."""
+        poll = self._polls.get(system)
+        if poll is None or not poll.overdue:
+            return []
+        return [id for id in poll.voters if id not in poll.answered]
 
     def stop(self) -> None:
         """Stop asking."""
         self._timers.stop()
-        self._rounds.clear()
+        self._polls.clear()
 
     def _ask(self, system: str) -> None:
-        running = self._rounds[system]
-        if self._clock.seconds() >= running.deadline:
-            self._end(system)
-            return
         self._timers.start(RETRY, self._ask, system)
-        for voter in running.voters:
-            if voter in running.answered or voter not in self._roster:
+        poll = self._polls[system]
+        roster = self._roster
+        for voter in poll.silent(self._clock.seconds()):
+            poll.answered.pop(voter, None)
+            if voter not in roster:
                 continue
-            if voter == self._roster.me or self._roster[voter].features & GRANT_POLLS:
-                self._transport.send(voter, GrantPoll(0, 0, running.nonce, system))
-            elif self._roster.present(voter):  # an older version, which cannot be asked
-                self._count(voter, system, running.nonce)
+            if voter == roster.me or roster[voter].features & GRANT_POLLS:
+                self._transport.send(voter, GrantPoll(0, 0, poll.nonce, system))
+            elif roster.present(voter) and not withholds_grants(roster[voter].record):
+                self._count(voter, system, poll.nonce)  # an older version cannot be asked
 
     def _answered(self, sender: str, answer: CanGrant) -> None:
         self._count(sender, answer.system, answer.nonce)
 
     def _count(self, voter: str, system: str, nonce: int) -> None:
-        running = self._rounds.get(system)
-        if running is None or running.nonce != nonce:
+        poll = self._polls.get(system)
+        if poll is None or poll.nonce != nonce:
             return
-        running.answered.add(voter)
-        if len(running.answered) >= majority(len(running.voters)):
-            self._valid_until[system] = self._clock.seconds() + VALID
-            self._end(system)
+        now = self._clock.seconds()
+        poll.answered[voter] = now
+        if len(poll.voters) - len(poll.silent(now)) >= majority(len(poll.voters)):
+            self._valid_until[system] = now + VALID
+            self._close(system)
+            call_each(self.observers, system)
 
-    def _end(self, system: str) -> None:
-        del self._rounds[system]
-        self._timers.cancel(self._ask, system)
+    def _review(self, system: str) -> None:
+        """End a poll for which nothing waits, as after `flip undrain`."""
+        poll = self._polls[system]
+        if poll.wanted:
+            poll.wanted = False
+            poll.overdue = True
+            self._timers.start(PATIENCE, self._review, system)
+        else:
+            self._close(system)
         call_each(self.observers, system)
+
+    def _close(self, system: str) -> None:
+        del self._polls[system]
+        self._timers.cancel(self._ask, system)
+        self._timers.cancel(self._review, system)

@@ -62,7 +62,8 @@ def why_waiting(node: NodeParts, system: str, datum: str) -> str:
 
 def why_kept(node: NodeParts, system: str) -> str | None:
     """Return why the lease voters keep this node from handing a system over, or None."""
-    voters = node.reconciler.cluster_view.withholding_voters(system)
+    poll = node.reconciler.voter_poll
+    voters = poll.overdue_voters(system) if poll else []
     if not voters:
         return None
     return f"{', '.join(voters)} cannot grant a lease to a next owner (see 'flip status' there)"

@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
-from flip.exclusive.lease import majority
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.reconciler.cohosts import Cohosts
@@ -29,7 +28,6 @@ from flip.wire.eligibility import (
     penalties,
     state_without_setting,
 )
-from flip.wire.impairments import withholds_grants
 from flip.wire.messages import Record, Status
 from flip.wire.roles import ServiceRole, role_report
 
@@ -42,7 +40,7 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    return _eligibility(record), rank_if_known(record), withholds_grants(record)
+    return _eligibility(record), rank_if_known(record)
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -524,8 +522,6 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
-        if self.withholding_voters(system):
-            return holds
         if rank(record) < self.ranks.own and self.ranks.differing():
             return holds  # it acquires nothing until it runs this configuration (R7)
         state = eligibility_state(record, system)
@@ -543,16 +539,6 @@ class ClusterView:
         """
         is_exclusive = self._config.systems[system].exclusive
         return is_exclusive and self._state(self._config.id, system) < EligibilityState.FAILING
-
-    def withholding_voters(self, system: str) -> list[str]:
-        """Return the voters that report that they cannot grant, if that prevents a handover."""
-        if not self.waits_for_voters(system):
-            return []
-        roster = self._roster
-        voters = self._config.systems[system].voters
-        present = [id for id in voters if id in roster and roster.present(id)]
-        withholding = [id for id in present if withholds_grants(roster[id].record)]
-        return withholding if len(present) - len(withholding) < majority(len(voters)) else []
 
     def replaced(self, system: str, datum: str) -> bool:
         """Return whether this node may release a replica: unless broken, it waits for a new one."""

@@ -73,7 +73,7 @@ class Reconciler:
     :param hooks: the `alive` and `down` hooks of each of this node's systems.
     :param grants: the lease client for exclusive systems.
     :param is_local: returns whether this host has an IP address.
-    :param voter_poll: without it, an exclusive handover relies on what the voters gossip.
+    :param voter_poll: without it, an exclusive handover does not wait for the voters.
     """
 
     def __init__(
@@ -263,7 +263,7 @@ class Reconciler:
         self._membership.quorum_tracker.on_reached(self._reached)
         self._grants.on_changed(self._lease_changed)
         if self.voter_poll is not None:
-            self.voter_poll.observers.append(self._poll_ended)
+            self.voter_poll.observers.append(self._poll_changed)
         self.readiness.update()
 
     def remembering(self) -> Parts:
@@ -446,7 +446,7 @@ class Reconciler:
         if not self._timers.stopped and system in self.systems:
             self.systems[system].mark(data)
 
-    def _poll_ended(self, system: str) -> None:
+    def _poll_changed(self, system: str) -> None:
         if not self._timers.stopped and system in self.systems:
             self.systems[system].mark_all()
 

@@ -197,16 +197,23 @@ class RestartConditions:
         return "a state hook is running" if self._state_hooks.running else None
 
     def unconfirmed(self) -> str | None:
-        """Poll the voters of the exclusive systems that it serves; return what is open, or None."""
+        """Poll the voters of the exclusive systems that it serves; return what is open, or None.
+
+        :raises CannotRestart: no node could acquire such a system after this one has released it.
+        """
         view = self._reconciler.cluster_view
         poll = self._reconciler.voter_poll
         unconfirmed = []
         for name, system in self._reconciler.systems.items():
-            serves = Phase.HELD in system.claims().values()
-            # If the voters have reported their trouble, `lost_by_releasing` refuses the restart.
-            must_ask = serves and view.waits_for_voters(name) and not view.withholding_voters(name)
-            if must_ask and poll is not None and not poll.confirm(system.system):
-                unconfirmed.append(name)
+            must_ask = view.waits_for_voters(name) and Phase.HELD in system.claims().values()
+            if poll is None or not must_ask or poll.confirm(system.system):
+                continue
+            if voters := poll.overdue_voters(name):
+                raise CannotRestart(
+                    f"It has to release {name}, but {few(voters)} cannot grant a new lease. Check"
+                    " 'flip status' and the disk there."
+                )
+            unconfirmed.append(name)
         return f"the voters of {few(unconfirmed)} have not answered" if unconfirmed else None
 
     def untaken(self, vacated: Collection[str]) -> str | None:
@@ -264,8 +271,6 @@ class RestartConditions:
             shared = name in config.systems and len(config.servers_of(name)) > 1
             if has_quorum and shared and view.able_to_serve(name).isdisjoint(peers):
                 return f"it has to release {name}, and no other node can take over"
-            if voters := view.withholding_voters(name):
-                return f"it has to release {name}, and {few(voters)} cannot grant a new lease"
         return None
 
     def lost_by_absence(self, seconds: float) -> str | None:

@@ -1,7 +1,7 @@
 """What is wrong with a member or its resources, as far as only the member itself can know.
 
-They let every node give the same health verdict. Only `no_grants` affects a decision: it postpones
-a handover that could not complete.
+They let every node give the same health verdict. Only `no_grants` affects a decision: it stands in
+for the answer of a voter that cannot be polled.
 """
 
 from __future__ import annotations

@@ -7,8 +7,9 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.voter_poll import RETRY, VALID, VoterPoll
+from flip.exclusive.voter_poll import PATIENCE, RETRY, VALID, VoterPoll
 from flip.journal.grant_store import STUCK
+from flip.wire.impairments import Impairments
 from flip.wire.messages import GRANT_POLLS, CanGrant
 from tests.configuration import system
 from tests.reconciler.fakes import Wire
@@ -27,11 +28,11 @@ class VoterPollTests(SynchronousTestCase):
         self.wire = Wire()
         self.system = system(exclusive=True, voters=("a", "b", "c"))
         self.roster = FakeRoster(
-            {id: SimpleNamespace(features=GRANT_POLLS, present=True) for id in "abcd"}
+            {id: SimpleNamespace(features=GRANT_POLLS, present=True, record=None) for id in "abcd"}
         )
         self.poll = VoterPoll(self.clock, self.wire.post(), self.roster, boot=0)
-        self.ended = []
-        self.poll.observers.append(self.ended.append)
+        self.notified = []
+        self.poll.observers.append(self.notified.append)
 
     def expect(self, *, confirmed):
         assert_that(self.poll.confirm(self.system), equal_to(confirmed))
@@ -49,7 +50,7 @@ class VoterPollTests(SynchronousTestCase):
         self.answer("a", "a")
         self.expect(confirmed=False)
         self.answer("b")
-        assert_that(self.ended, equal_to(["ip"]))
+        assert_that(self.notified, equal_to(["ip"]))
         self.expect(confirmed=True)
         assert_that(self.clock.getDelayedCalls(), empty())
         self.clock.advance(VALID)
@@ -62,16 +63,31 @@ class VoterPollTests(SynchronousTestCase):
         self.clock.advance(RETRY)
         assert_that(self.asked(), equal_to(["a", "c"]))
 
-    def test_answers_to_an_abandoned_poll_do_not_count(self):
+    def test_poll_becomes_overdue_and_ends_when_nothing_waits(self):
         self.expect(confirmed=False)
         self.answer("a")
-        self.clock.advance(STUCK)
-        assert_that(self.ended, equal_to(["ip"]))
+        assert_that(self.poll.overdue_voters("ip"), empty())
+        self.clock.advance(PATIENCE)
+        assert_that(self.notified, equal_to(["ip"]))
+        assert_that(self.poll.overdue_voters("ip"), equal_to(["b", "c"]))
+        self.clock.advance(PATIENCE)
         assert_that(self.clock.getDelayedCalls(), empty())
+
+    def test_answers_to_a_different_poll_do_not_count(self):
         self.expect(confirmed=False)
+        self.answer("a", "b", nonce=7)
+        self.expect(confirmed=False)
+
+    def test_old_answer_does_not_count(self):
+        self.expect(confirmed=False)
+        self.answer("a")
+        while self.clock.seconds() < STUCK:
+            self.clock.advance(1)
+            self.expect(confirmed=False)
         self.answer("b")
-        self.answer("c", nonce=1)
         self.expect(confirmed=False)
+        self.answer("a")
+        self.expect(confirmed=True)
 
     def test_changed_voters_are_asked_from_the_start(self):
         self.expect(confirmed=False)
@@ -87,6 +103,15 @@ class VoterPollTests(SynchronousTestCase):
         self.roster["b"].present = False
         self.expect(confirmed=False)
         assert_that(self.asked(), equal_to(["c"]))
-        assert_that(self.ended, empty())
+        assert_that(self.notified, empty())
         self.answer("c")
         self.expect(confirmed=True)
+
+    def test_older_voter_does_not_count_while_it_reports_that_it_cannot_grant(self):
+        self.roster["a"].features = 0
+        self.roster["a"].record = SimpleNamespace(
+            impairments=Impairments(no_grants=True).encode(())
+        )
+        self.expect(confirmed=False)
+        self.answer("c")
+        self.expect(confirmed=False)
