@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import sqlite3
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
@@ -16,6 +18,7 @@ from flip.service_files import make_directory, open_file
 BUSY_TIMEOUT = 1.0  # seconds for which another SQLite client may delay a transaction
 REGISTER, AGREEMENT = "register.json", "agreement.json"
 LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
+HEADROOM = 64 * 1024  # free bytes that a running node needs to open the database again
 
 
 class Disk(Protocol):
@@ -87,6 +90,7 @@ class StateDirectory:
         self._lock = DirectoryLock(path)
         self._files: set[Path] = set()  # the state that is known to have existed
         self._index_fd: int | None = None
+        self._has_connected = False
 
     @property
     def name(self) -> str:
@@ -127,6 +131,9 @@ class StateDirectory:
 
     def connect(self) -> sqlite3.Connection:
         self._close_index()
+        if self._has_connected:  # the first connection must read what it can, even on a full disk
+            self._require_headroom()
+        self._has_connected = True
         # Mode 0600, because hook configs may contain secrets.
         os.close(open_file(self._database, os.O_RDWR))
         self._know(self._database)
@@ -141,6 +148,22 @@ class StateDirectory:
             if wal.dropped_frames(self._database, index, self._read_index()):
                 self.mark_stale()
         return database
+
+    def _require_headroom(self) -> None:
+        """Raise OSError if the disk or the user's quota is almost full.
+
+        SQLite rebuilds its WAL index in a mapped file, of which it reserves only one byte per page.
+        If the file system then has no block for the rest, this process dies of SIGBUS.
+        """
+        try:
+            with tempfile.TemporaryFile(dir=self._path) as probe:
+                probe.write(os.urandom(HEADROOM))  # zeros might be compressed away
+        except OSError as error:
+            if error.errno == errno.ENOSPC:
+                raise OSError(
+                    f"the disk is full, with under {HEADROOM // 1024} KiB free"
+                ) from error
+            raise
 
     def _read_index(self) -> bytes:
         """Read the open database's WAL index, and keep the file open for as long as the database.

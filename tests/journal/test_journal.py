@@ -8,6 +8,7 @@ import sqlite3
 import stat
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable
 from contextlib import closing
@@ -518,6 +519,20 @@ class UnwritableTests(JournalTestCase):
         kinds = [event.kind for event in reopened.events(9)]
         assert_that(kinds, equal_to(["first", "journal", "second"]))
         assert_that(reopened.clean, equal_to(True))
+
+    def test_database_is_not_opened_again_without_room_for_its_index(self) -> None:
+        journal = self.journal()
+        self.fill(journal)
+        self.hold_many(journal)
+
+        def open_full_file(dir):
+            return Path("/dev/full").open("wb")
+
+        self.patch(tempfile, "TemporaryFile", open_full_file)
+        self.now += RETRY
+        journal.write_pending()
+        assert_that(self.error(journal), contains_string("under 64 KiB free"))
+        assert_that(self.after_crash().error, none())  # a new run still reads it
 
     def test_batch_that_does_not_fit_is_kept_only_in_memory(self) -> None:
         journal = self.journal()
