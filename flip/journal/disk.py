@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import hashlib
 import os
 import sqlite3
 import tempfile
@@ -157,7 +158,7 @@ class StateDirectory:
         """
         try:
             with tempfile.TemporaryFile(dir=self._path) as probe:
-                probe.write(os.urandom(HEADROOM))  # zeros might be compressed away
+                probe.write(hashlib.shake_128().digest(HEADROOM))  # zeros might be compressed
         except OSError as error:
             if error.errno == errno.ENOSPC:
                 raise OSError(
