@@ -43,9 +43,9 @@ class _Poll:
     wanted: bool = True
     overdue: bool = False
 
-    def silent(self, now: float) -> list[str]:
-        """Return the voters without a recent answer."""
-        return [id for id in self.voters if now - self.answered.get(id, -math.inf) >= STUCK]
+    def silent(self, now: float, seconds: float = STUCK) -> list[str]:
+        """Return the voters that have not answered in the last `seconds`."""
+        return [id for id in self.voters if now - self.answered.get(id, -math.inf) >= seconds]
 
 
 class VoterPoll:
@@ -85,7 +85,7 @@ class VoterPoll:
         poll = self._polls.get(system)
         if poll is None or not poll.overdue:
             return []
-        return [id for id in poll.voters if id not in poll.answered]
+        return poll.silent(self._clock.seconds())
 
     def stop(self) -> None:
         """Stop asking."""
@@ -96,8 +96,7 @@ class VoterPoll:
         self._timers.start(RETRY, self._ask, system)
         poll = self._polls[system]
         roster = self._roster
-        for voter in poll.silent(self._clock.seconds()):
-            poll.answered.pop(voter, None)
+        for voter in poll.silent(self._clock.seconds(), STUCK / 2):  # before an answer is too old
             if voter not in roster:
                 continue
             if voter == roster.me or roster[voter].features & GRANT_POLLS:

@@ -78,6 +78,15 @@ class VoterPollTests(SynchronousTestCase):
         self.answer("a", "b", nonce=7)
         self.expect(confirmed=False)
 
+    def test_working_voter_is_never_named_as_overdue(self):
+        while self.clock.seconds() < 3 * STUCK:
+            self.expect(confirmed=False)
+            self.clock.advance(RETRY)
+            assert_that("a" not in self.poll.overdue_voters("ip"))
+            if "a" in self.asked():
+                self.answer("a")
+        assert_that(self.poll.overdue_voters("ip"), equal_to(["b", "c"]))
+
     def test_old_answer_does_not_count(self):
         self.expect(confirmed=False)
         self.answer("a")
