@@ -75,7 +75,7 @@ class RevisionHistory:
 
     def _data_lists(self, number: int) -> dict[bytes, tuple[str, ...]]:
         try:
-            file = verified(self._path(number).read_bytes()).file
+            file = verified(self._document(number)).file
         except (OSError, ValueError):
             return {}
         return {data_digest(one.data): one.data for one in layout(file).systems.values()}
@@ -99,15 +99,21 @@ class RevisionHistory:
     def _path(self, number: int) -> Path:
         return self._directory / f"{number}.json"
 
+    def _document(self, number: int) -> bytes:
+        return self._path(number).read_bytes()
+
+    def _stored_at(self, number: int) -> float:
+        return self._path(number).stat().st_mtime
+
     def _numbers(self) -> list[int]:
         names = (path.stem for path in self._directory.glob("*.json"))
         return sorted(int(name) for name in names if name.isdecimal())
 
     def _read(self) -> Iterator[tuple[float, Revision]]:
         """Yield each stored revision with its time, skipping damaged files."""
-        for path in map(self._path, self._numbers()):
+        for number in self._numbers():
             with suppress(OSError, ValueError):
-                yield path.stat().st_mtime, verified(path.read_bytes())
+                yield self._stored_at(number), verified(self._document(number))
 
     def _summaries(self) -> list[dict[str, Any]]:
         found = [*self._read()]

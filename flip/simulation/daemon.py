@@ -20,6 +20,7 @@ from flip.programs.call import HookCall, HookResult
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
 from flip.simulation.health import SimulatedProber
+from flip.simulation.history import SimulatedHistory
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.host import SimulatedHost, found_hooks
 from flip.simulation.kernel import SimulatedKernel
@@ -76,6 +77,7 @@ class SimulatedNode(ReconfigurableNode):
             echo=lambda: SimulatedEcho(reactor, world.network, random.Random(f"{seed} echo")),
             failed=machine.stop,
             ciphers=world.ciphers,
+            history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
         )
         super().__init__(environment, loaded, stored, machine.ticket)

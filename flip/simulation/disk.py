@@ -27,6 +27,7 @@ class MemoryDisk:
     :param name: the name shown in messages.
     :ivar latency: seconds that a durable write takes.
     :ivar saved: file contents by name; see `flip.journal.disk.Disk.save`.
+    :ivar revisions: by number, when each revision of the history was stored, and its document.
     :ivar hung: whether writes block until `resume`, which calls the functions in `blocked`.
     """
 
@@ -37,6 +38,7 @@ class MemoryDisk:
         self.latency = 0.0
         self._database: _Database | None = None
         self.saved: dict[str, bytes] = {}
+        self.revisions: dict[int, tuple[float, bytes]] = {}
         self._durable: bytes | None = None  # snapshot of the database at the last `save`
         self._writable = True
         self.hung = False
@@ -100,6 +102,7 @@ class MemoryDisk:
             self._database.discard()
         self._database = self._durable = None
         self.saved.clear()
+        self.revisions.clear()
         self.stale = False
 
     def save(self, content: bytes, name: str = REGISTER) -> None:

@@ -4,21 +4,17 @@ from __future__ import annotations
 
 from copy import deepcopy
 from itertools import product
-from pathlib import Path
 from random import Random
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries
-from twisted.internet.defer import maybeDeferred
 from twisted.internet.task import deferLater
 
 from flip.alarms import AlarmCode
-from flip.assembly import NodeEnvironment
 from flip.consensus.history import RevisionHistory
 from flip.errors import RequestRefused, SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
 from flip.monitoring.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
-from flip.simulation import daemon
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.wire.eligibility import EligibilityState
@@ -47,15 +43,6 @@ class LaggingNodeTests(CommandLineCase):
             return await carry(await round_trip(sync, peer, await carry(message)))
 
         return self.patch(Sync, "_round_trip", lossy)
-
-    def keep_revisions(self):
-        root = Path(self.mktemp())
-
-        def environment(**parts):
-            history = RevisionHistory(root / parts["reactor"].address, maybeDeferred)
-            return NodeEnvironment(**parts, history=history)
-
-        self.patch(daemon, "NodeEnvironment", environment)
 
     def test_change_that_a_running_node_would_miss_needs_force(self):
         self.found()
@@ -146,7 +133,6 @@ class LaggingNodeTests(CommandLineCase):
 
     def lag(self, weights=(1, 1, 100), seconds=2 * ROLLOUT, **settings):
         """Commit a revision that the last node lacks, and that makes claims unreadable for it."""
-        self.keep_revisions()
         self.found(len(weights), check=[CHECK], **settings)
         file = with_data(self.request("n0", "config")["file"], *KEPT)
         for server, weight in zip(file["servers"].values(), weights, strict=True):
@@ -443,11 +429,11 @@ class LaggingNodeTests(CommandLineCase):
 
     def test_restarted_node_gets_the_outdated_data_list_from_any_peer(self):
         self.found(delay=10000)
+        self.patch(RevisionHistory, "keep", lambda *_: None)
         self.restart_without_its_tcp("n0")
 
     def test_restarted_nodes_find_the_outdated_data_list_in_their_revisions(self):
         for begin in (self.found, self.start):  # n2 may also miss the first revision
-            self.keep_revisions()
             begin(delay=10000)
             self.world.run(10)
             self.restart_without_its_tcp("n0", "n1")
