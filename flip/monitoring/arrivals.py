@@ -1,4 +1,4 @@
-"""Whether data points have arrived at their next owners: the judgement of a drain and of a move."""
+"""Whether data points have arrived at their next owners, which ends a handover."""
 
 from __future__ import annotations
 

@@ -7,7 +7,13 @@ from typing import Literal, NamedTuple
 
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
-from flip.monitoring.arrivals import Arrivals, arrivals, step_allowance
+from flip.monitoring.arrivals import step_allowance
+from flip.monitoring.handover_progress import (
+    HandoverProgress,
+    HandoverStage,
+    data_of,
+    judge_handover,
+)
 from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.lease_status import why_kept
 from flip.monitoring.parts import NodeParts
@@ -37,23 +43,26 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     """
     reconciler = node.reconciler
     names = list(only or reconciler.systems)
-    own = [
-        datum
+    claimed = [
+        (name, datum)
         for name, claims in reconciler.claims().items()
         if not only or name in only
         for datum in claims
     ]
-    if not names and not own:
+    if not names and not claimed:
         return DrainProgress("served", "this node has no systems")
     if not node.membership.ready:
         return DrainProgress("unknown", "this node has no quorum or is not ready")
     roster = node.membership.roster
-    points = [(name, datum) for name in names for datum in node.config.systems[name].data]
-    pending = arrivals(node, points, roster.others, node.clock.seconds() - waited)
-    vacant = [datum for _, datum in pending.vacant]
-    steps = len(own) + pending.steps
+    configured = [(name, datum) for name in names for datum in node.config.systems[name].data]
+    points = list(dict.fromkeys(claimed + configured))
+    since = node.clock.seconds() - waited
+    handover = judge_handover(node, points, [node.config.id], list(roster.others), since)
+    pending = handover.pending
+    vacant = data_of(pending.vacant)
+    steps = handover.steps
     longest = max((step_allowance(node.config.systems[name]) for name in names), default=0.0)
-    obstacles = {name: next(_obstacles(node, name), None) for name in names}
+    obstacles = {name: next(_obstacles(node, name, handover), None) for name in names}
     if blocked := {name: why for name, why in obstacles.items() if why}:
         text = "; ".join(blocked.values())
         unfinished = {name for name, _ in (*pending.vacant, *pending.unconfirmed)}
@@ -61,13 +70,13 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
             text += f"; the handover of {few(others, NAMED)} has not finished"
         return DrainProgress("blocked", text, steps, longest)
     view = reconciler.cluster_view
-    if vacant and not own and (unreadable := view.ranks.ahead() & view.unknown()):
+    if vacant and not handover.unreleased and (unreadable := view.ranks.ahead() & view.unknown()):
         return DrainProgress(
             "unknown",
             "this node has released everything, but runs an outdated configuration and cannot tell"
             f" who serves {few(vacant, NAMED)}. Run 'flip status' on {min(unreadable)}",
         )
-    if awaited := next(_awaited(node, names, own, pending), None):
+    if awaited := next(_awaited(node, names, handover), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
     owners = (
         id for id in roster.others if any(map(server_view(node, roster[id]).claims.get, names))
@@ -76,7 +85,7 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     return DrainProgress("served", f"other nodes serve {few(names, NAMED)}{caveat}")
 
 
-def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
+def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterator[str]:
     """Yield what keeps a system's drain from completing without an operator."""
     reconciler = node.reconciler
     system = reconciler.systems[name]
@@ -90,9 +99,9 @@ def _obstacles(node: NodeParts, name: str) -> Iterator[str]:
             yield f"no other node is eligible for {name}, so this node keeps serving it"
     if Phase.HELD in system.claims().values() and (why := why_kept(node, name)):
         yield f"this node keeps serving {name} while {why}"
-    for datum, holding in system.holdings.items():
-        if holding.error is not None and holding.phase is Phase.RELEASING:
-            yield f"{name}: the release of {datum} is failing: {holding.error}"
+    for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
+        if failing_system == name:
+            yield f"{name}: the release of {datum} is failing: {system.holdings[datum].error}"
     if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)
 
@@ -129,16 +138,10 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
         )
 
 
-def _awaited(
-    node: NodeParts, names: Sequence[str], own: Sequence[str], pending: Arrivals
-) -> Iterator[str]:
+def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) -> Iterator[str]:
     """Yield what has yet to happen; the expensive verdict comes last."""
-    if own:
-        yield f"this node to release {few(own, NAMED)}"
-    if vacant := [datum for _, datum in pending.vacant]:
-        yield "; ".join((f"other nodes to serve {few(vacant, NAMED)}", *_conflicts(node, names)))
-    if pending.unconfirmed:
-        yield pending.awaited_confirmation
+    if handover.stage is not HandoverStage.SERVED:
+        yield _awaited_step(node, handover)
     # These programs often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
         if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
@@ -156,10 +159,14 @@ def _awaited(
             yield f"the split brain of {few(wrong, NAMED)} to end"
 
 
-def _conflicts(node: NodeParts, names: Sequence[str]) -> Iterator[str]:
-    """Yield the address conflicts that keep peers from acquiring; they may end by themselves."""
-    roster = node.membership.roster
-    for id in roster.others:
-        blocked = server_view(node, roster[id]).impairments.defects.blocked
-        if data := sorted(datum for name, datum in blocked if name in names):
-            yield f"a different host answers for {few(data, NAMED)} (see 'flip status' on {id})"
+def _awaited_step(node: NodeParts, handover: HandoverProgress) -> str:
+    """Describe the stage of an unfinished handover; an address conflict may end by itself."""
+    if handover.stage in (HandoverStage.RELEASE_FAILING, HandoverStage.RELEASING):
+        return f"this node to release {few(data_of(handover.unreleased[node.config.id]), NAMED)}"
+    if handover.stage is HandoverStage.CONFIRMING:
+        return handover.pending.awaited_confirmation
+    text = f"other nodes to serve {few(data_of(handover.pending.vacant), NAMED)}"
+    for id, points in handover.conflicts.items():
+        blocked = few(data_of(points), NAMED)
+        text += f"; a different host answers for {blocked} (see 'flip status' on {id})"
+    return text

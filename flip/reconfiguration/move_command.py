@@ -16,7 +16,13 @@ from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
-from flip.monitoring.arrivals import Arrivals, arrivals, step_allowance
+from flip.monitoring.arrivals import step_allowance
+from flip.monitoring.handover_progress import (
+    HandoverProgress,
+    HandoverStage,
+    data_of,
+    judge_handover,
+)
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
@@ -171,7 +177,7 @@ class MoveCommand:
         return {
             "state": state,
             "text": text,
-            "steps": _steps(node, what, target),
+            "steps": _handover(node, what, target, -math.inf).steps,
             "allowance": 0.0 if system is None else step_allowance(system),
         }
 
@@ -296,45 +302,40 @@ def progress(
     role = node.reconciler.roles.states.get(name)
     if role is not None and role.term.owner not in ("", target):
         return FAILED, f"{role.term.owner} has become the primary meanwhile."
-    points = {(name, datum) for datum in what.data}
-    for id in config.servers_of(name):
-        if id == target or not node.membership.roster.present(id):
-            continue
-        if claims := _claims(node, what, id):
-            failing = server_view(node, node.membership.roster[id]).impairments.defects.failing
-            if any((name, one) in failing for one in claims if claims[one] is Phase.RELEASING):
-                return FAILED, f"The release is failing on {id}; see 'flip status' there."
-            return MOVING, f"waiting for {id} to release it"
-    claims = _claims(node, what, target)
-    defects = server_view(node, node.membership.roster[target]).impairments.defects
-    if blocked := few(sorted(datum for _, datum in points & defects.blocked)):
-        if waited <= CONFLICT_GRACE:
-            return MOVING, f"a different host answers for {blocked}"
-        return FAILED, f"A different host answers for {blocked}; see 'flip status' on {target}."
-    if points & (defects.failing | defects.missing):
-        return MOVING, f"{target} has failed to start it, and is retrying"
-    if points & defects.unanswered:
-        return MOVING, f"{target} holds it, but peers get no ARP or neighbour reply"
-    pending = _arrivals(node, what, target, since)
-    if pending.unconfirmed and not pending.vacant:
-        return MOVING, f"waiting for {pending.awaited_confirmation}"
-    if not pending.vacant:
-        return SERVED, f"served by {target}{pause_caveat(node, [target])}"
-    return MOVING, f"{target} is acquiring it" if claims else f"waiting for {target} to claim it"
+    handover = _handover(node, what, target, since)
+    match handover.stage:
+        case HandoverStage.RELEASE_FAILING:
+            former = next(iter(handover.failing_releases))
+            return FAILED, f"The release is failing on {former}; see 'flip status' there."
+        case HandoverStage.RELEASING:
+            return MOVING, f"waiting for {next(iter(handover.unreleased))} to release it"
+        case HandoverStage.CONFLICT:
+            blocked = few(data_of(handover.conflicts[target]))
+            if waited <= CONFLICT_GRACE:
+                return MOVING, f"a different host answers for {blocked}"
+            return FAILED, f"A different host answers for {blocked}; see 'flip status' on {target}."
+        case HandoverStage.START_FAILING:
+            return MOVING, f"{target} has failed to start it, and is retrying"
+        case HandoverStage.UNANSWERED:
+            return MOVING, f"{target} holds it, but peers get no ARP or neighbour reply"
+        case HandoverStage.ACQUIRING if _claims(node, what, target):
+            return MOVING, f"{target} is acquiring it"
+        case HandoverStage.ACQUIRING:
+            return MOVING, f"waiting for {target} to claim it"
+        case HandoverStage.CONFIRMING:
+            return MOVING, f"waiting for {handover.pending.awaited_confirmation}"
+        case HandoverStage.SERVED:
+            return SERVED, f"served by {target}{pause_caveat(node, [target])}"
 
 
-def _steps(node: NodeParts, what: Selection, target: str) -> int:
-    """Return the number of releases, acquisitions and confirmations that remain."""
-    others = (member.id for member in node.membership.roster if member.id != target)
-    releases = sum(len(_claims(node, what, id)) for id in others)
-    return releases + _arrivals(node, what, target, -math.inf).steps
-
-
-def _arrivals(node: NodeParts, what: Selection, target: str, since: float) -> Arrivals:
-    owners = (
-        [target] if target in node.config.servers and what.system in node.config.systems else []
-    )
-    return arrivals(node, [(what.system, datum) for datum in what.data], owners, since)
+def _handover(node: NodeParts, what: Selection, target: str, since: float) -> HandoverProgress:
+    """Judge the handover from the system's other nodes, as far as they are present."""
+    config = node.config
+    servers = config.servers_of(what.system) if what.system in config.systems else ()
+    former_owners = [id for id in servers if id != target and node.membership.roster.present(id)]
+    owners = [target] if target in config.servers else []
+    points = [(what.system, datum) for datum in what.data]
+    return judge_handover(node, points, former_owners, owners, since)
 
 
 def _claims(node: NodeParts, what: Selection, id: str) -> dict[str, Phase]:
