@@ -72,6 +72,10 @@ class Dissemination:
         update, size = self._fit(id)
         return update if size <= self._room else None
 
+    def fits(self, update: Update) -> bool:
+        """Return whether an update fits one packet with its claims."""
+        return self._reduced(update)[0].claims is not None
+
     def updates(self, peer: str, *, differs: bool, taken: int = 0) -> tuple[Update, ...]:
         """Select the updates to piggyback on a packet to `peer`.
 
@@ -132,16 +136,20 @@ class Dissemination:
         update = self._roster[id].update
         cached = self._fitting.get(id)
         if cached is None or cached[0] is not update:
-            fitting, size = update, len(encode(update))
-            if size > self._room and update.claims:
-                fitting = replace(update, claims=deflated(update.claims))
-                size = len(encode(fitting))
-            if size > self._room:
-                fitting = replace(update, claims=None)
-                size = len(encode(fitting))
-            cached = self._fitting[id] = update, fitting, size
+            cached = self._fitting[id] = update, *self._reduced(update)
         _, fitting, size = cached
         return (fitting, size) if size <= self._room else self._with_fewer_voters(fitting)
+
+    def _reduced(self, update: Update) -> tuple[Update, int]:
+        """Compress or omit the claims of an update if it is too large; return it with its size."""
+        fitting, size = update, len(encode(update))
+        if size > self._room and update.claims:
+            fitting = replace(update, claims=deflated(update.claims))
+            size = len(encode(fitting))
+        if size > self._room:
+            fitting = replace(update, claims=None)
+            size = len(encode(fitting))
+        return fitting, size
 
     def _accusation(self, id: str) -> tuple[Update, int]:
         """Return an update with only the votes against a member, and its size in bytes."""

@@ -12,9 +12,10 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from flip.log import Logger
+from flip.membership.claim_encoder import ClaimEncoder, Lists
 from flip.membership.member import OUTSIDERS, voter_names
 from flip.membership.roster import Change, Claims, Roster, supersedes
-from flip.wire.claims import claims_hash, encode_claims
+from flip.wire.claims import claims_hash
 from flip.wire.messages import INCARNATIONS, Record, Status, Update
 
 # The incarnation increment on seeing a record from another run with this ID. Lagging peers may keep
@@ -34,6 +35,8 @@ class OwnRecord:
         whose votes it refutes.
     :param duplicate_found: called once for each other live process with this ID, with whether this
         process started later. The later process stops raising its incarnation.
+    :param names: like `data`, but followed by the other members of groups.
+    :param fits: returns whether an update fits a datagram with its claims.
     """
 
     def __init__(
@@ -45,11 +48,14 @@ class OwnRecord:
         published: Callable[[frozenset[str]], None],
         raised: Callable[[int, frozenset[str]], None],
         duplicate_found: Callable[[bool], None],
+        names: Lists | None = None,
+        fits: Callable[[Update], bool] = lambda update: True,
     ) -> None:
         self.record = record
         self.claims: Claims = {}
         self._roster = roster
-        self._data = data
+        self._fits = fits
+        self._encoder = ClaimEncoder(roster, data, names or data, self._has_room)
         self._body = b""
         self._published = published
         self._raised = raised
@@ -90,22 +96,35 @@ class OwnRecord:
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding
             self.claims = claims
-            self._body = encode_claims(claims, self._data)
-            changes["claims_hash"] = claims_hash(self._body)
+            changes["claims_hash"] = self._encode()
         self._publish(concerns, **changes)
 
     def switch(
-        self, data: Mapping[str, tuple[str, ...]], config_digest: bytes, config_version: int
+        self,
+        data: Mapping[str, tuple[str, ...]],
+        config_digest: bytes,
+        config_version: int,
+        names: Lists | None = None,
     ) -> None:
         """Publish a new active configuration, with the claims re-encoded for its data points."""
-        self._data = data
-        self._body = encode_claims(self.claims, data)
+        self._encoder.switch(data, names or data, self.claims)
         self._publish(
             frozenset(),
             config_digest=config_digest,
             config_version=config_version,
-            claims_hash=claims_hash(self._body),
+            claims_hash=self._encode(),
         )
+
+    def _encode(self) -> bytes:
+        """Encode the claims, and return their hash."""
+        self._body = self._encoder.encode(self.claims)
+        return claims_hash(self._body)
+
+    def _has_room(self, body: bytes) -> bool:
+        record = msgspec.structs.replace(
+            self.record, version=self.record.version + 1, claims_hash=claims_hash(body)
+        )
+        return self._fits(Update(record.member, record, body, accused=record.incarnation))
 
     def _publish(self, concerns: frozenset[str], **changes: object) -> None:
         amended = msgspec.structs.replace(self.record, **changes)
@@ -118,7 +137,11 @@ class OwnRecord:
         self._published(concerns)
 
     def _changed(self, change: Change) -> None:
-        if change.member != self._roster.me or self.record.status == Status.LEFT:
+        if self.record.status == Status.LEFT:
+            return
+        if change.member != self._roster.me:
+            if self._encoder.stale:
+                self._publish(frozenset(), claims_hash=self._encode())
             return
         me = self._roster[self._roster.me]
         record = me.record

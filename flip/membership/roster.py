@@ -240,7 +240,7 @@ class Roster:
         # Otherwise a member whose data points keep changing would grow `lists` without bound.
         used = set(self._configured)
         for member in self:
-            if member.body is not None and member.claims is not None:
+            if member.body is not None and (member.claims is not None or member.missing):
                 used |= list_digests(member.body)
         self.lists = {digest: points for digest, points in self.lists.items() if digest in used}
 

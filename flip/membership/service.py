@@ -37,6 +37,7 @@ from flip.observers import call_each
 from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
+    FORMER_LISTS,
     GRANT_POLLS,
     INCARNATIONS,
     MANUAL_FAILBACK,
@@ -238,7 +239,12 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=PEER_PROBES | SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | GRANT_POLLS,
+            features=PEER_PROBES
+            | SERVICES
+            | ROLE_ANSWERS
+            | MANUAL_FAILBACK
+            | GRANT_POLLS
+            | FORMER_LISTS,
         )
         self.own = OwnRecord(
             self.roster,
@@ -247,6 +253,8 @@ class Membership(Service):
             published=self.push_soon,
             raised=self._own_raised,
             duplicate_found=self._duplicate_found,
+            names=_names(config),
+            fits=self._dissemination.fits,
         )
 
     @property
@@ -333,7 +341,7 @@ class Membership(Service):
         """Notify observers and peers, once the whole node has applied the new configuration."""
         config = self.config
         self.roster.switched()
-        self.own.switch(_data(config), config.digest, config.config_version)
+        self.own.switch(_data(config), config.digest, config.config_version, _names(config))
         self.judge()
 
     def _replace_witnesses(self, config: Config, echo: Echo | None) -> None:
@@ -505,8 +513,18 @@ def _data(config: Config) -> dict[str, tuple[str, ...]]:
     return {name: system.data for name, system in config.systems.items()}
 
 
+def _names(config: Config) -> dict[str, tuple[str, ...]]:
+    """Return each system's data points, followed by the other members of its groups."""
+    names = _data(config)
+    for name, system in config.systems.items():
+        members = {member for point in system.special.values() for member in point.members}
+        names[name] += tuple(sorted(members.difference(system.data)))
+    return names
+
+
 def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
-    return {data_digest(points): points for points in _data(config).values()}
+    lists = (*_names(config).values(), *_data(config).values())
+    return {data_digest(points): points for points in lists}
 
 
 def _addresses(config: Config) -> dict[str, tuple[str, int]]:

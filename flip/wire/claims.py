@@ -2,8 +2,8 @@
 
 A body is a msgpack map from system to [digest of the system's data list, {phase: bitmap}, {phase:
 [names]}]. Bit i of a bitmap (least significant first, trailing zero bytes omitted) represents the
-i-th data point. Names are used for data points left over from an older configuration. The encoding
-is canonical, so a hash of the bytes identifies the claims.
+i-th data point. Data points left over from an older configuration are named, or follow as the
+digest of a former list and bitmaps over that. A hash of the bytes identifies the claims.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, reduce
-from itertools import compress
+from itertools import compress, repeat
 from operator import is_not, or_
 
 import msgspec
@@ -37,13 +37,40 @@ class Phase(enum.IntEnum):
 
 
 Claims = Mapping[str, Mapping[str, Phase]]
-_Body = dict[str, tuple[bytes, dict[Phase, bytes], dict[Phase, list[str]]]]
+
+
+class _Entry(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
+    """The encoded claims of one system."""
+
+    digest: bytes
+    bitmaps: dict[Phase, bytes]
+    names: dict[Phase, list[str]]
+    former_digest: bytes = b""
+    former_bitmaps: dict[Phase, bytes] = {}
+
+
+_Body = dict[str, _Entry]
 
 _PHASES = tuple(Phase)
 _IS_ONE = bytes(byte == ord("1") for byte in range(256))  # translates ASCII digits to 0 or 1
+_DIGITS = {phase: bytes(b"01"[byte == phase] for byte in range(256)) for phase in Phase}
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(_Body)
+
+
+@dataclass(frozen=True, slots=True)
+class DataList:
+    """The data points that a bitmap refers to, with their digest and the position of each."""
+
+    points: tuple[str, ...]
+    digest: bytes
+    place: Mapping[str, int]
+
+    @staticmethod
+    def of(points: tuple[str, ...]) -> DataList:
+        """Return the list of these data points."""
+        return _index(points)
 
 
 class Phases(dict[str, Phase]):
@@ -124,16 +151,33 @@ def claims_hash(body: bytes) -> bytes:
     return hashlib.sha256(body).digest()[:DIGEST_SIZE] if body else b""
 
 
-def encode_claims(claims: Claims, data: Mapping[str, Sequence[str]]) -> bytes:
+def unlisted(claims: Claims, data: Mapping[str, Sequence[str]]) -> Claims:
+    """Return the claims on data points that `data` does not list, by system."""
+    named = {name: _over(phases, data.get(name, ())).named for name, phases in claims.items()}
+    return {system: phases for system, phases in named.items() if phases}
+
+
+def encode_claims(
+    claims: Claims,
+    data: Mapping[str, Sequence[str]],
+    former: Mapping[str, DataList] | None = None,
+) -> bytes:
     """Encode claims; the result is empty if there are none.
 
     :param data: the configured data points of each system.
+    :param former: by system, a list with all its `unlisted` claims, to be used instead of names.
     """
-    body: _Body = {}
+    body: dict[str, tuple[object, ...]] = {}
     for system, phases in sorted(claims.items()):
         if phases:
             points = tuple(data.get(system, ()))
-            body[system] = (_index(points).digest, *_split(phases, points))
+            split = _over(phases, points)
+            listed = _index(points).digest, _bitmaps(split.bits)
+            if former and system in former:
+                bits = _bits(split.named, former[system].points)
+                body[system] = (*listed, {}, former[system].digest, _bitmaps(bits))
+            else:
+                body[system] = (*listed, _names(split.named))
     return _encoder.encode(body) if body else b""
 
 
@@ -157,7 +201,7 @@ def list_digests(body: bytes) -> frozenset[bytes]:
 
     :raises MalformedPacket: the body is not valid output of `encode_claims`.
     """
-    return frozenset(digest for digest, bitmaps, _ in _decode(body).values() if bitmaps)
+    return _digests(_decode(body))
 
 
 def decode_claims(
@@ -171,13 +215,41 @@ def decode_claims(
     :raises MalformedPacket: the body is not valid output of `encode_claims`.
     """
     decoded = _decode(body)
-    missing = {digest for digest, bitmaps, _ in decoded.values() if bitmaps} - lists.keys()
+    missing = _digests(decoded) - lists.keys()
     if missing:
         raise UnreadableClaims(tuple(sorted(missing)))
     return {
-        system: _join(system, bitmaps, names, lists.get(digest, ()), (before or {}).get(system))
-        for system, (digest, bitmaps, names) in decoded.items()
+        system: _join(
+            system,
+            entry.bitmaps,
+            _leftovers(system, entry, lists.get(entry.former_digest, ())),
+            lists.get(entry.digest, ()),
+            (before or {}).get(system),
+        )
+        for system, entry in decoded.items()
     }
+
+
+def _digests(body: _Body) -> frozenset[bytes]:
+    configured = {entry.digest for entry in body.values() if entry.bitmaps}
+    former = {entry.former_digest for entry in body.values() if entry.former_bitmaps}
+    return frozenset(configured | former)
+
+
+def _leftovers(system: str, entry: _Entry, former: Sequence[str]) -> dict[Phase, list[str]]:
+    """Return the data points of an entry that are not in its configured list, by phase."""
+    names = dict(entry.names)
+    for phase, bitmap in entry.former_bitmaps.items():
+        bits = int.from_bytes(bitmap, "little")
+        _check_range(system, bits, former)
+        names[phase] = names.get(phase, []) + _marked(former, bits)
+    return names
+
+
+def _check_range(system: str, bits: int, points: Sequence[str]) -> None:
+    if bits.bit_length() > len(points):
+        highest = bits.bit_length() - 1
+        raise MalformedPacket(f"(claims: {system[:80]!r} has no data point {highest})")
 
 
 def _decode(body: bytes) -> _Body:
@@ -189,30 +261,36 @@ def _decode(body: bytes) -> _Body:
         raise MalformedPacket(f"(claims: {error})") from error
 
 
-@dataclass(frozen=True, slots=True)
-class _Index:
-    digest: bytes
-    place: Mapping[str, int]
-
-
 @lru_cache(maxsize=64)
-def _index(points: tuple[str, ...]) -> _Index:
-    return _Index(data_digest(points), {datum: at for at, datum in enumerate(points)})
+def _index(points: tuple[str, ...]) -> DataList:
+    return DataList(points, data_digest(points), {datum: at for at, datum in enumerate(points)})
 
 
-def _split(
-    phases: Mapping[str, Phase], points: tuple[str, ...]
-) -> tuple[dict[Phase, bytes], dict[Phase, list[str]]]:
-    if not isinstance(phases, Phases) or phases.points != points:
-        phases = Phases(points).amended(phases)
-    names: dict[Phase, list[str]] = {}
-    for datum, phase in sorted(phases.named.items()):
-        names.setdefault(phase, []).append(datum)
-    bitmaps = {
+def _over(phases: Mapping[str, Phase], points: Sequence[str]) -> Phases:
+    """Return the same claims, with bitmaps over `points`."""
+    points = tuple(points)
+    if isinstance(phases, Phases) and (phases.points is points or phases.points == points):
+        return phases
+    return Phases(points).amended(phases)
+
+
+def _bits(phases: Mapping[str, Phase], points: Sequence[str]) -> dict[Phase, int]:
+    codes = bytes(map(phases.get, reversed(points), repeat(0)))
+    return {phase: int(codes.translate(_DIGITS[phase]), 2) for phase in _PHASES if phase in codes}
+
+
+def _bitmaps(bits_by_phase: Mapping[Phase, int]) -> dict[Phase, bytes]:
+    return {
         phase: bits.to_bytes((bits.bit_length() + 7) // 8, "little")
-        for phase, bits in sorted(phases.bits.items())
+        for phase, bits in sorted(bits_by_phase.items())
     }
-    return bitmaps, dict(sorted(names.items()))
+
+
+def _names(phases: Mapping[str, Phase]) -> dict[Phase, list[str]]:
+    names: dict[Phase, list[str]] = {}
+    for datum in sorted(phases):
+        names.setdefault(phases[datum], []).append(datum)
+    return dict(sorted(names.items()))
 
 
 def _join(
@@ -227,9 +305,7 @@ def _join(
     claims.bits = {phase: bits for phase, bits in numbers.items() if bits}
     claims.named = {datum: phase for phase, listed in names.items() for datum in listed}
     claimed = reduce(or_, claims.bits.values(), 0)
-    if claimed.bit_length() > len(points):
-        highest = claimed.bit_length() - 1
-        raise MalformedPacket(f"(claims: {system[:80]!r} has no data point {highest})")
+    _check_range(system, claimed, points)
     if isinstance(before, Phases) and before.points is points and not before.named:
         claims.update(before)
         known = before.bits

@@ -32,6 +32,7 @@ SERVICES = 2  # the bit for `units` and the other settings that came with it
 ROLE_ANSWERS = 4  # the bit for `standby` and `timeout_penalty`
 MANUAL_FAILBACK = 8  # the bit for the `failbacks` of a revision
 GRANT_POLLS = 16  # the bit for `GrantPoll`
+FORMER_LISTS = 64  # the bit for claims as bitmaps over a former list
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
 

@@ -23,6 +23,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import MalformedPacket
 from flip.wire.claims import (
     LARGEST,
+    DataList,
     Phase,
     Phases,
     UnreadableClaims,
@@ -34,6 +35,7 @@ from flip.wire.claims import (
     encode_claims,
     inflated,
     list_digests,
+    unlisted,
 )
 from tests.samples import examples
 from tests.wire.samples import nonsense
@@ -127,6 +129,24 @@ class ClaimsTests(SynchronousTestCase):
         same = encode_claims(one, DATA) == encode_claims(other, DATA)
         assert_that(same, equal_to(known[0] == known[1]))
 
+    @settings(max_examples=examples(100))
+    @given(claimed)
+    def test_claims_round_trip_over_former_lists(self, claims: Claims) -> None:
+        former = {
+            system: DataList.of((*DATA["ip"], *sorted(names.keys() - DATA["ip"])))
+            for system, names in unlisted(claims, DATA).items()
+        }
+        lists = LISTS | {listed.digest: listed.points for listed in former.values()}
+        read = decode_claims(encode_claims(claims, DATA, former), lists)
+        assert_that(read, equal_to({system: of for system, of in claims.items() if of}))
+
+    def test_former_list_follows_the_configured_one(self) -> None:
+        claims = {"ip": {"10.0.0.0": Phase.HELD, "b": Phase.RELEASING}}
+        encoded = encode_claims(claims, DATA, {"ip": DataList.of(("a", "b"))})
+        expected = [data_digest(DATA["ip"]), {2: b"\x01"}, {}, data_digest("ab"), {3: b"\x02"}]
+        assert_that(msgspec.msgpack.decode(encoded, strict=False), equal_to({"ip": expected}))
+        assert_that(calling(decode_claims).with_args(encoded, LISTS), raises(UnreadableClaims))
+
     def test_sparse_and_dense_claims_round_trip(self) -> None:
         data = tuple(f"d{n}" for n in range(1000))
         for step in (1, 10, 100, 999):
@@ -195,6 +215,9 @@ class MalformedClaimsTests(SynchronousTestCase):
         self.assert_refused(body(bits={2: b"\0\0\x10"}))
         self.assert_refused(body(bits={2: bytes(1_000_000) + b"\x01"}))
         self.assert_refused(body(bits={2: b"\xff" * 1_000_000}))
+
+    def test_bit_beyond_the_former_list_is_refused(self) -> None:
+        self.assert_refused(pack({"ip": [b"", {}, {}, data_digest(DATA["ip"]), {2: b"\0\0\x10"}]}))
 
     def test_data_point_claimed_twice_is_refused(self) -> None:
         self.assert_refused(body(bits={1: b"\x01", 2: b"\x01"}))

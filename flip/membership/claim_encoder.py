@@ -1,0 +1,80 @@
+"""Keeps this node's claims small while it releases the data points of an earlier configuration.
+
+Such claims are sent by name while they fit a datagram, because every node can read names. Otherwise
+peers would have to fetch each update over TCP, and could acquire nothing in the meantime (R2). They
+then become bitmaps over a former list: that of the earlier configuration, which the peers have
+already, or else a list of the names, which they fetch once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+
+from flip.membership.roster import Claims, Roster
+from flip.wire.claims import DataList, encode_claims, unlisted
+from flip.wire.messages import FORMER_LISTS
+
+Lists = Mapping[str, tuple[str, ...]]  # by system
+
+MOST_NAMES = 1000  # more are not tried: compressed, even consecutive addresses exceed a datagram
+
+
+class ClaimEncoder:
+    """Chooses the encoding of this node's claims.
+
+    :param data: the configured data points of each system.
+    :param names: the same, followed by the other members of their groups.
+    :param fits: returns whether a body fits a datagram together with this node's record.
+    """
+
+    def __init__(
+        self, roster: Roster, data: Lists, names: Lists, fits: Callable[[bytes], bool]
+    ) -> None:
+        self._roster = roster
+        self._data = data
+        self._names = names
+        self._fits = fits
+        self._former: dict[str, DataList] = {}
+        self._assumed_support: bool | None = None  # None unless the last body depends on it
+
+    @property
+    def stale(self) -> bool:
+        """True if the peers' versions now call for a different encoding of the last claims."""
+        return self._assumed_support is not None and self._assumed_support != self._is_supported()
+
+    def switch(self, data: Lists, names: Lists, claims: Claims) -> None:
+        """Apply a new configuration. A release can outlast several of them."""
+        releasing = unlisted(claims, self._data)
+        kept = {system: former for system, former in self._former.items() if system in releasing}
+        self._former = {system: DataList.of(listed) for system, listed in self._names.items()}
+        self._former.update(kept)
+        self._data = data
+        self._names = names
+
+    def encode(self, claims: Claims) -> bytes:
+        """Return the body for `claims`, and give the roster the lists that it refers to."""
+        self._assumed_support = None
+        leftovers = unlisted(claims, self._data)
+        if sum(map(len, leftovers.values())) <= MOST_NAMES:
+            body = encode_claims(claims, self._data)
+            if not leftovers or self._fits(body):
+                return body
+        self._assumed_support = self._is_supported()
+        if not self._assumed_support:
+            return encode_claims(claims, self._data)
+        former = {system: self._covering(system, names) for system, names in leftovers.items()}
+        self._roster.lists.update((listed.digest, listed.points) for listed in former.values())
+        return encode_claims(claims, self._data, former)
+
+    def _covering(self, system: str, names: Collection[str]) -> DataList:
+        """Return a list with all of `names`, if possible the one that the peers have."""
+        former = self._former.get(system)
+        if former is None or not all(map(former.place.__contains__, names)):
+            former = self._former[system] = DataList.of(tuple(sorted(names)))
+        return former
+
+    def _is_supported(self) -> bool:
+        """Return whether all peers can read former lists, except absent ones that never ran."""
+        roster = self._roster
+        peers = [id for id in roster.others if roster.present(id) or roster[id].record is not None]
+        return all(roster[id].features & FORMER_LISTS for id in peers)
