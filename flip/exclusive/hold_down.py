@@ -76,11 +76,12 @@ class VoterHoldDown:
         until = self.until if later else self._began + self._needed(config)
         now = self._clock.seconds()
         self._complete |= later and until <= now
+        is_over = max(until, self.until) <= now  # a lowered lease does not end it sooner
         if until > max(self.until, now):
             self.until = until
             self._timers.clear()
             self.begin()
-        elif until <= now and any(config.id in one.voters for one in config.systems.values()):
+        elif is_over and any(config.id in one.voters for one in config.systems.values()):
             self._end()  # earlier runs' grants have expired, and this run's are in the journal
 
     def memory(self) -> HoldDownMemory:

@@ -323,6 +323,11 @@ class LongerLeaseTests(HoldDownTestCase):
         self.ends(lambda revision: True, (3, LEASE), (3, LEASE))
         assert not self.journal.has_grants_of("me")
 
+    def test_lowered_lease_neither_ends_the_hold_down_nor_completes_the_grant_store(self):
+        found = self.ends(lambda revision: False, (3, 1), wait=2)
+        assert_that(found, equal_to([kept(LEASE)]))
+        assert not self.journal.has_grants_of("me")
+
     def test_forced_reconfiguration_starts_the_hold_down_again(self):
         found = self.ends(lambda revision: True, (1_000_000, 20))
         assert_that(found, equal_to([1 + kept(20)]))
