@@ -29,6 +29,9 @@ class Grants(Protocol):
     def revoke(self, points: Iterable[Point]) -> None:
         """Remove the grants for these data points."""
 
+    def shorten(self, points: Iterable[Point], lease: int) -> None:
+        """Lower the lease of these grants, in milliseconds; the disk may follow later."""
+
 
 @dataclass(slots=True)
 class Reply:
@@ -79,11 +82,15 @@ class _History:
 class _GrantDigest:
     """A cached digest of one holder's grants, valid until a grant or release changes them.
 
+    :ivar lease: the requested lease, in milliseconds.
+    :ivar longer: those of `points` whose stored lease is longer.
     :ivar renewed: the time of the last renewal, or None once it is copied to each data point.
     """
 
     hash: bytes
     points: list[Point]
+    lease: int
+    longer: list[Point]
     renewed: float | None = None
 
 
@@ -136,6 +143,9 @@ class Voter:
         self._outgoing: dict[Point, _Outgoing] = {}
         self.switch(config, timeout, hold_down_until)
         self._answered = dict.fromkeys(store.grants(), now)
+        self._promised = {  # until when each grant must be kept (E3)
+            point: now + kept(grant.lease / 1000) for point, grant in store.grants().items()
+        }
         self._histories: dict[tuple[Point, str], _History] = {}
         self._waiting: dict[Point, dict[str, _Waiting]] = {}
         self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
@@ -191,7 +201,7 @@ class Voter:
             point: one
             for point, one in self._outgoing.items()
             if (grant := grants.get(point)) is not None and (grant.node, grant.number) == one[:2]
-            if not self._is_over(point, grant, now)
+            if not self._is_over(point, now)
         }
         return [*self._outgoing]
 
@@ -226,6 +236,11 @@ class Voter:
             for point, grant in self._store.grants().items()
             if point[1] in self._data.get(point[0], ()) and point not in self._awarded
         }
+
+    def expiry(self, point: Point) -> float:
+        """Return the time until which a `granted` data point is promised, unless it is released."""
+        self._note_renewals()
+        return self._promised[point]
 
     def abstains(self, now: float) -> bool:
         """Return whether this voter ignores all requests (E4)."""
@@ -269,11 +284,13 @@ class Voter:
                 elif point in self._awarded:  # respond to the newest request
                     self._awarded[point] = self._awarded[point]._replace(nonce=request.nonce)
                 else:
-                    self._answered[point] = now
+                    self._promise([point], request.lease, now)
+                    if grant.lease > request.lease:
+                        self._shorten([point], request.lease, now)
                     reply.granted.append((datum, number))
             elif any(id != sender for id in self._unleased(point)):
                 reply.refused.append((datum, history.seen))
-            elif grant is None or self._is_over(point, grant, now):
+            elif grant is None or self._is_over(point, now):
                 reply.awards.append(award)
             else:
                 reply.refused.append((datum, history.seen))
@@ -296,14 +313,35 @@ class Voter:
             return False if self.prolonged(sender, renewal, now) else None
         key = sender, name, renewal.lease
         if key not in self._digests:
-            claims = dict(self._claims(*key))
-            self._digests[key] = _GrantDigest(
-                claims_hash(claims), [(name, datum) for datum in claims]
-            )
-        if self._digests[key].hash != renewal.points or self._store.doubtful:
+            self._digests[key] = self._digest(*key)
+        digest = self._digests[key]
+        if digest.hash != renewal.points or self._store.doubtful:
             return False
-        self._digests[key].renewed = now
+        digest.renewed = now
+        self._shorten(digest.longer, renewal.lease, now)
         return True
+
+    def _digest(self, node: str, system: str, lease: int) -> _GrantDigest:
+        claims = dict(self._claims(node, system, lease))
+        points = [(system, datum) for datum in claims]
+        grants = self._store.grants()
+        longer = [point for point in points if grants[point].lease > lease]
+        return _GrantDigest(claims_hash(claims), points, lease, longer)
+
+    def _promise(self, points: Iterable[Point], lease: int, answered: float) -> None:
+        """Record a renewal, which never ends an earlier promise sooner (E3)."""
+        until = answered + kept(lease / 1000)
+        for point in points:
+            self._answered[point] = max(answered, self._answered[point])
+            self._promised[point] = max(until, self._promised[point])
+
+    def _shorten(self, points: Iterable[Point], lease: int, now: float) -> None:
+        """Store a lower lease for the grants whose promises it would cover after a restart (E4)."""
+        until = now + kept(lease / 1000)
+        covered = [point for point in points if self.expiry(point) <= until]
+        if covered:
+            self._drop_digests()  # they would renew the longer lease without a write
+            self._store.shorten(covered, lease)
 
     def _claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
         """Yield the claims of `node` that `request` would renew without a disk write."""
@@ -322,11 +360,10 @@ class Voter:
         self._digests.clear()
 
     def _note_renewals(self) -> None:
-        for one in self._digests.values():
-            if one.renewed is not None:
-                for point in one.points:
-                    self._answered[point] = max(one.renewed, self._answered[point])
-                one.renewed = None
+        for digest in self._digests.values():
+            if digest.renewed is not None:
+                self._promise(digest.points, digest.lease, digest.renewed)
+                digest.renewed = None
 
     def release(
         self, sender: str, system: str, points: Iterable[Numbered], now: float
@@ -360,7 +397,7 @@ class Voter:
         grants = self._store.grants()
         wanted = self._waiting if points is None else filter(self._waiting.__contains__, points)
         awaited = (one for one in wanted if one in grants and one not in self._awarded)
-        return min((self._until(point, grants[point]) for point in awaited), default=None)
+        return min(map(self.expiry, awaited), default=None)
 
     def settle(self, awards: Iterable[PendingGrant], now: float) -> list[PendingGrant]:
         """Complete pending grants after their disk write; return those that are still current.
@@ -374,6 +411,7 @@ class Voter:
             if latest is not None and latest.grant == award.grant:
                 del self._awarded[award.point]
                 self._answered[award.point] = now
+                self._promised[award.point] = now + kept(award.grant.lease / 1000)
                 wanted.append(latest)
         return wanted
 
@@ -392,7 +430,7 @@ class Voter:
             for node in [node for node, one in waiting.items() if now > one.until]:
                 del waiting[node]
             grant = self._store.grants().get(point)
-            free = grant is None or self._is_over(point, grant, now)
+            free = grant is None or self._is_over(point, now)
             grantable = point[1] in self._data.get(point[0], ())
             if not grantable or (free and point in self._store.doubtful):
                 waiting.clear()
@@ -416,11 +454,8 @@ class Voter:
         self._drop_digests()
         return history
 
-    def _is_over(self, point: Point, grant: Grant, now: float) -> bool:
-        return point not in self._awarded and now >= self._until(point, grant)
-
-    def _until(self, point: Point, grant: Grant) -> float:
-        return self._last_answer(point) + kept(grant.lease / 1000)
+    def _is_over(self, point: Point, now: float) -> bool:
+        return point not in self._awarded and now >= self.expiry(point)
 
     def _last_answer(self, point: Point) -> float:
         self._note_renewals()

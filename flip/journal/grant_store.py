@@ -36,7 +36,7 @@ _log = Logger()
 class Grant(msgspec.Struct, frozen=True, gc=False):
     """The claim to which this node, as a lease voter, has granted an exclusive data point.
 
-    :ivar lease: the lease duration that the claimant requested, in milliseconds.
+    :ivar lease: in milliseconds; counted from any restart, it covers all that was promised.
     """
 
     node: str
@@ -178,6 +178,13 @@ class GrantStore:
         for point in points:
             self._entries.pop(point, None)
             self._dirty |= self._grants.pop(point, None) is not None
+
+    def shorten(self, points: Iterable[Point], lease: int) -> None:
+        """Lower the lease of grants. The write is deferred, because a longer one is safe."""
+        self._enter(
+            {point: msgspec.structs.replace(self._grants[point], lease=lease) for point in points}
+        )
+        self._dirty = True
 
     def durable(self) -> Deferred[bool]:
         """Write the current state; the result fires with whether it is durable."""

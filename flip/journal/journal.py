@@ -269,6 +269,10 @@ class Journal:
         """Remove the grants for these data points."""
         self._grant_store.revoke(points)
 
+    def shorten(self, points: Iterable[Point], lease: int) -> None:
+        """Lower the lease of these grants; see `GrantStore.shorten`."""
+        self._grant_store.shorten(points, lease)
+
     def has_grants_of(self, id: str) -> bool:
         """Return whether the grant store is known to contain every grant of node `id`."""
         return self._grant_store.voter == id

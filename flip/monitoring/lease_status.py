@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from flip.alarms import Alarm, AlarmCode
-from flip.exclusive.lease import kept
 from flip.exclusive.lease_permit import LeasePermit
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import Granted, GrantsStatus, PointStatus, Voting
@@ -80,14 +79,15 @@ def why_withheld(node: NodeParts, system: str, datum: str) -> str | None:
 
 def voting(node: NodeParts) -> Voting:
     """Return this node's state as a lease voter."""
-    now, grants = node.clock.seconds(), node.lease_server.voter.granted()
-    granted: dict[str, dict[str, Granted]] = {name: {} for name in node.lease_server.voter.systems}
-    for (system, datum), (grant, answered) in sorted(grants.items()):
+    now = node.clock.seconds()
+    voter = node.lease_server.voter
+    granted: dict[str, dict[str, Granted]] = {name: {} for name in voter.systems}
+    for (system, datum), (grant, answered) in sorted(voter.granted().items()):
         granted[system][datum] = {
             "to": grant.node,
             "number": list(grant.number),
             "answered": round(now - answered, 3),
-            "kept": max(0.0, round(answered + kept(grant.lease / 1000) - now, 3)),
+            "kept": max(0.0, round(voter.expiry((system, datum)) - now, 3)),
         }
     return {"silent": max(0.0, round(node.hold_down.until - now, 3)), "granted": granted}
 

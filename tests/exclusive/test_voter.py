@@ -45,6 +45,10 @@ class Disk:
         for point in points:
             del self.kept[point]
 
+    def shorten(self, points: Iterable[Point], lease: int) -> None:
+        for point in points:
+            self.kept[point] = Grant(self.kept[point].node, self.kept[point].number, lease)
+
 
 class VoterTestCase(SynchronousTestCase):
     """The voter "me" of three."""

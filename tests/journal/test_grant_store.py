@@ -108,6 +108,14 @@ class FileTests(GrantStoreTestCase):
         self.store.close()
         assert_that(self.open().grants.keys(), equal_to({C}))
 
+    def test_lowered_lease_is_written_lazily(self) -> None:
+        self.grant(A, B)
+        self.store.shorten([A], 1000)
+        assert_that(self.open().grants[A], equal_to(FIRST))
+        self.store.write_pending()
+        lowered = Grant(FIRST.node, FIRST.number, 1000)
+        assert_that(self.open().grants, equal_to({A: lowered, B: FIRST}))
+
     def test_unchanged_store_is_not_rewritten(self) -> None:
         self.grant(A)
         self.store.revoke([B])

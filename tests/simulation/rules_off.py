@@ -252,7 +252,7 @@ def _grants_are_forgotten(self: Voter, config: Config, store: Journal, **kw: Any
 
 def _grants_are_old(self: Voter, config: Config, store: Journal, **kw: Any) -> None:
     _voter_init(self, config, store, **kw)
-    self._answered = dict.fromkeys(self._answered, -math.inf)
+    self._promised = dict.fromkeys(self._promised, -math.inf)
 
 
 _hold_down_init = VoterHoldDown.__init__
