@@ -52,6 +52,7 @@ class Invariants:
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
+            truth.former_leases,
             truth.unleased,
             Minority(world, truth),
             BreakBeforeMake(world, truth),

@@ -131,7 +131,8 @@ class ConvergenceLimit:
         if world.administered or any(pending):
             self._waited = world.now
         systems = world.base.systems.values()
-        lease = max((kept(system.lease) for system in systems if system.exclusive), default=0.0)
+        leases = (self._truth.former_leases.lease(system) for system in systems if system.exclusive)
+        lease = kept(max(leases, default=0.0))
         return world.now - self._waited > self._truth.settling + lease
 
 

@@ -449,7 +449,7 @@ class LeaseStability(Invariant):
         machines = self.world.machines.values()
         involved = (one for one in machines if one is machine or one.id in system.voters)
         quick = all(one.slowness <= WORK for one in involved)
-        if calm > system.lease and not self.truth.lossy and quick:
+        if calm > self.truth.former_leases.lease(system) and not self.truth.lossy and quick:
             raise self.violated(
                 f"{machine.id} releases {call.datum} because its lease was not renewed in time,"
                 f" although nothing has changed for {calm:.3f} s"

@@ -241,7 +241,7 @@ class Served(Invariant):
     def _bound(self, system: System, side: Collection[Machine]) -> float:
         lease, addressing = 0.0, system.addressing
         if system.exclusive:
-            lease = kept(system.lease)
+            lease = kept(self.truth.former_leases.lease(system))
         elif addressing is not None and addressing.wait_for_lease:
             lease = addressing.kernel_lease + longest_delay(addressing.kernel_lease)
         # A resource that disappears without notification is detected by the next `verify`.

@@ -14,6 +14,7 @@ from flip.membership.health import WORST
 from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.configurations import Configurations, resources
+from flip.simulation.invariants.former_leases import FormerLeases
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point
@@ -39,6 +40,7 @@ class GroundTruth(WorldObserver):
 
     :ivar configs: the machines' active configurations.
     :ivar leases: the lease of each address; it must observe the world after this object.
+    :ivar former_leases: the longest lease in force in each system; it must observe the world too.
     :ivar unleased: the holds without a lease; it must observe the world too.
     :ivar restarts: the grace periods of announced restarts.
     :ivar changed: the time of the last change to a fault, process, partition or configuration.
@@ -50,6 +52,7 @@ class GroundTruth(WorldObserver):
         self.world = world
         self.configs = Configurations(world)
         self.leases = PromisedLeases(world, self.configs)
+        self.former_leases = FormerLeases(world, lambda: self.calm)
         self.restarts = GracePeriods(world)
         self.unleased = UnleasedHolds(world, self.configs)
         self.changed = 0.0
