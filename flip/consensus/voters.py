@@ -10,10 +10,12 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from flip.config import Config
+from flip.config import Config, System
 from flip.config.changes.rules import split_voters
 from flip.config.locations import ValidationIssue
+from flip.config.resources import exclusive_slots
 from flip.exclusive.lease import kept, majority
+from flip.exclusive.voter import Voter
 from flip.membership.roster import Roster
 
 
@@ -44,6 +46,30 @@ def blockers(
             yield ValidationIssue(
                 path, f"leases granted by earlier voters may still be valid; try again {when}"
             )
+
+
+def longer_leases(
+    before: Config, after: Config, voter: Voter, now: float
+) -> Iterator[ValidationIssue]:
+    """Yield a voter's reasons why a change must wait for a lease that has since been lowered.
+
+    A fence and a change of voters wait only for the lease of `before` (E14).
+    """
+    for name, former in before.systems.items():
+        left = voter.longer_lease_left(former, now) if former.exclusive else 0.0
+        if left > 0 and _ends_grants(former, after.systems.get(name)):
+            yield ValidationIssue(
+                ("cluster", "system", name),
+                f"a node may still hold the earlier, longer lease of {name}, so its voters and"
+                f" resources cannot change yet; try again in {math.ceil(left)} s",
+            )
+
+
+def _ends_grants(former: System, system: System | None) -> bool:
+    """Return whether a change lets a resource be granted by other voters or under another name."""
+    if system is None or system.voters != former.voters:
+        return True
+    return not exclusive_slots({former.name: former}) <= exclusive_slots({system.name: system})
 
 
 def follows(id: str, config: Config, roster: Roster) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from flip.config import Config
+from flip.config import Config, System
 from flip.exclusive.lease import LeaseTerms, Point, claims_hash, kept, voters_hash
 from flip.journal.grant_store import Grant
 from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
@@ -146,6 +146,7 @@ class Voter:
         self._promised = {  # until when each grant must be kept (E3)
             point: now + kept(grant.lease / 1000) for point, grant in store.grants().items()
         }
+        self._shortened: dict[str, float] = {}  # by system: when the `_shorten`ed promises end
         self._histories: dict[tuple[Point, str], _History] = {}
         self._waiting: dict[Point, dict[str, _Waiting]] = {}
         self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
@@ -242,6 +243,16 @@ class Voter:
         self._note_renewals()
         return self._promised[point]
 
+    def longer_lease_left(self, system: System, now: float) -> float:
+        """Return the seconds for which a promise of more than a system's lease may still bind."""
+        lease = LeaseTerms.of(system).asked_for()
+        ends = [now, self._shortened.get(system.name, now)]
+        for point, grant in self._store.grants().items():
+            if point[0] == system.name and grant.lease > lease:
+                is_pending = point in self._awarded
+                ends.append(now + kept(grant.lease / 1000) if is_pending else self.expiry(point))
+        return max(ends) - now
+
     def abstains(self, now: float) -> bool:
         """Return whether this voter ignores all requests (E4)."""
         return now < self._hold_down_until or self.barred()
@@ -286,7 +297,7 @@ class Voter:
                 else:
                     self._promise([point], request.lease, now)
                     if grant.lease > request.lease:
-                        self._shorten([point], request.lease, now)
+                        self._shorten(name, [point], request.lease, now)
                     reply.granted.append((datum, number))
             elif any(id != sender for id in self._unleased(point)):
                 reply.refused.append((datum, history.seen))
@@ -318,7 +329,7 @@ class Voter:
         if digest.hash != renewal.points or self._store.doubtful:
             return False
         digest.renewed = now
-        self._shorten(digest.longer, renewal.lease, now)
+        self._shorten(name, digest.longer, renewal.lease, now)
         return True
 
     def _digest(self, node: str, system: str, lease: int) -> _GrantDigest:
@@ -335,13 +346,14 @@ class Voter:
             self._answered[point] = max(answered, self._answered[point])
             self._promised[point] = max(until, self._promised[point])
 
-    def _shorten(self, points: Iterable[Point], lease: int, now: float) -> None:
+    def _shorten(self, system: str, points: Iterable[Point], lease: int, now: float) -> None:
         """Store a lower lease for the grants whose promises it would cover after a restart (E4)."""
         until = now + kept(lease / 1000)
         covered = [point for point in points if self.expiry(point) <= until]
         if covered:
             self._drop_digests()  # they would renew the longer lease without a write
             self._store.shorten(covered, lease)
+            self._shortened[system] = max(until, self._shortened.get(system, until))
 
     def _claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
         """Yield the claims of `node` that `request` would renew without a disk write."""

@@ -38,7 +38,7 @@ from flip.consensus.active_config import (
 )
 from flip.consensus.host import HostAccess, LocalHost
 from flip.consensus.revision import Revision, Values, decode, fingerprint, local
-from flip.consensus.voters import blockers, follows
+from flip.consensus.voters import blockers, follows, longer_leases
 from flip.errors import ConfigError, FlipError
 from flip.exclusive.lease import kept
 from flip.log import Logger, few
@@ -184,6 +184,7 @@ class Reload:
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     found += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 found += [str(issue.problem) for issue in await self._unsafe_fences(after)]
+                found += [str(issue.problem) for issue in self._longer_leases(after)]
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(found)
@@ -198,7 +199,7 @@ class Reload:
             return await foresee(self._node.parts, self.host, self.in_thread, loaded, prober)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
-        """Return the reasons why the voters of exclusive systems must not change yet."""
+        """Return the reasons why the voters or resources of exclusive systems cannot change yet."""
         return tuple(str(one.problem) for one in self._voters(await self.view(revision)))
 
     async def follow(self, revision: Revision) -> None:
@@ -399,13 +400,19 @@ class Reload:
 
     def _voters(self, after: Config) -> Iterator[ValidationIssue]:
         parts = self._node.parts
-        return blockers(
+        yield from self._longer_leases(after)
+        yield from blockers(
             self.loaded.config,
             after,
             parts.membership.roster,
             since=parts.reconciler.config_mismatch.since,
             now=parts.clock.seconds(),
         )
+
+    def _longer_leases(self, after: Config) -> Iterator[ValidationIssue]:
+        parts = self._node.parts
+        voter = parts.lease_server.voter
+        return longer_leases(self.loaded.config, after, voter, parts.clock.seconds())
 
     def _follows(self, id: str, after: Config) -> bool | None:
         """Return whether a member runs the current configuration or the new one.

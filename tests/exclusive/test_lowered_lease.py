@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from flip.exclusive.lease import claims_hash, kept, voters_hash
 from flip.wire.messages import GrantRenewal
+from tests.configuration import system
 from tests.exclusive.test_voter import ONE, VOTERS, Disk, VoterTestCase
 from tests.samples import examples
 
@@ -96,6 +97,31 @@ class RequestTests(Renewals, LoweredLeaseTestCase):
 
 class BatchTests(Renewals, LoweredLeaseTestCase):
     renew = LoweredLeaseTestCase.by_hash
+
+
+class LongerLeaseLeftTests(LoweredLeaseTestCase):
+    """E14: how long a change of voters or resources must wait."""
+
+    def left(self, lease=SHORT):
+        lowered = system(data="abc", exclusive=True, lease=lease, voters=VOTERS)
+        return self.voter.longer_lease_left(lowered, self.now)
+
+    def test_only_a_longer_lease_counts(self):
+        assert_that(self.left(), close_to(kept(LONG), 1e-9))
+        assert_that(self.left(LONG), equal_to(0.0))
+
+    def test_promise_counts_until_it_ends_although_the_stored_lease_is_lower(self):
+        self.now += COVERED
+        self.by_hash(SHORT)
+        assert_that(self.left(), close_to(self.began + kept(LONG) - self.now, 0.01))
+        self.now += kept(SHORT)
+        self.by_hash(SHORT)
+        assert_that(self.left(), equal_to(0.0))
+
+    def test_pending_grant_counts_in_full(self):
+        self.now += 1
+        self.disk.grant(self.ask("flip1", ONE, "b").awards)
+        assert_that(self.left(), close_to(kept(LONG), 1e-9))
 
 
 class SequenceTests(LoweredLeaseTestCase):
