@@ -108,18 +108,31 @@ class AcceptorSet:
         """Return the acceptors and the quorum for the revision after `document`.
 
         The quorum is a majority or, if a majority is permanently lost, all remaining acceptors.
+        A member that runs with new storage then stays a member, so that it keeps its data points.
         """
         revision = decode(document)
         members, needed = revision.members, len(revision.members) // 2 + 1
         left = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
         if len(left) >= needed:
             return Members(members, needed, document)
+        disks = self.applicants() | {self.me: self.disk}
+        running = {id: disks[id] for id in members if id in disks}
         if not left:  # every vote is lost, so the members continue with their new storage
-            disks = self.applicants() | {self.me: self._acceptor_store.state.disk}
-            left = {id: disks[id] for id in members if id in disks}
+            left = running
         if not left:
             return Members(members, needed, document)
-        return Members(left, len(left), encode(forced_revision(revision, document, left)))
+        replaced = {id: disk for id, disk in running.items() if disk != members[id]}
+        staying = left | {id: disk for id, disk in replaced.items() if id in revision.wanted}
+        return Members(left, len(left), encode(forced_revision(revision, document, staying)))
+
+    def restores_votes(self, base: Revision) -> bool:
+        """Return whether the base of the next change has the new storage of any member."""
+        committed = decode(self._acceptor_store.state.document)
+        return not base.members.items() <= committed.members.items()
+
+    def is_deciding(self) -> bool:
+        """Return whether this node is an acceptor of the next revision."""
+        return self.deciding(self._acceptor_store.state.document).disks.get(self.me) == self.disk
 
     def applicants(self) -> dict[str, str]:
         """Return `disks` without the nodes that an operator has since confirmed down."""

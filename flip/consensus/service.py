@@ -75,8 +75,8 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
     :param document: the encoding of `now`.
     :returns: None if there is no such step.
     """
-    if acceptor_set.has_lost_vote() and now.members.get(acceptor_set.me) == acceptor_set.disk:
-        return partial(after, now, document)  # commit the forced reconfiguration to restore votes
+    if acceptor_set.restores_votes(now):  # a forced reconfiguration, which only needs committing
+        return partial(after, now, document) if acceptor_set.is_deciding() else None
     for id, disk in acceptor_set.applicants().items():
         if id in now.wanted and now.members.get(id) != disk:
             return partial(with_member, now, document, id, disk)

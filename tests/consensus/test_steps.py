@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import AcceptorState, AcceptorStore
-from flip.consensus.revision import encode, first
+from flip.consensus.revision import decode, encode, first
 from flip.consensus.service import next_step
 from flip.consensus.successors import with_file, with_member
 from flip.membership.roster import Roster
@@ -88,3 +88,37 @@ class LeavingTests(SynchronousTestCase):
 
     def test_members_leave_one_at_a_time_once_a_new_majority_runs(self):
         assert_that([*self.step("e")().leaving], equal_to(["d"]))
+
+
+class LostStorageTests(SynchronousTestCase):
+    """Of the members a, b and c, only a still has its storage."""
+
+    def acceptors(self, me, file=FILE):
+        before = first(FILE, dict.fromkeys("abc", "disk"))
+        self.document = encode(with_file(before, encode(before), file))
+        disks = {"a": "disk", "b": "new b", "c": "new c"}
+        state = AcceptorState(disks.pop(me), 2, self.document)
+        acceptor_store = AcceptorStore(
+            state, lambda content: None, lambda work: succeed(work()), lambda: 0.0
+        )
+        acceptor_set = AcceptorSet(me, acceptor_store, Roster(me, "abc", 2, {}))
+        acceptor_set.disks |= disks
+        return acceptor_set
+
+    def step(self, acceptor_set):
+        base = acceptor_set.deciding(self.document).base
+        return next_step(decode(base), base, acceptor_set)
+
+    def test_one_revision_restores_all_votes(self):
+        revision = self.step(self.acceptors("a"))()
+        assert_that(revision.members, equal_to({"a": "disk", "b": "new b", "c": "new c"}))
+        assert_that((revision.newcomers, revision.lost), equal_to(((), {})))
+
+    def test_new_storage_has_no_say_in_that_revision(self):
+        assert_that(self.acceptors("a").deciding(self.document).disks, equal_to({"a": "disk"}))
+        assert_that(self.step(self.acceptors("b")), none())
+
+    def test_leaving_member_does_not_regain_its_vote(self):
+        servers = {id: FILE["servers"][id] for id in "abd"}
+        revision = self.step(self.acceptors("a", FILE | {"servers": servers}))()
+        assert_that([*revision.members], equal_to(["a", "b"]))

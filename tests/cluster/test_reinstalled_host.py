@@ -1,0 +1,77 @@
+"""A host that starts with an empty state directory, in a cluster that has a revision."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from hamcrest import assert_that, equal_to
+from twisted.internet.task import deferLater
+
+from flip.membership.sync import Sync
+from tests.cluster.case import holdings, larger
+from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
+
+WITNESS = {"ping": ["10.0.0.254"]}
+
+
+class ReinstalledHostCase(ReconfigurationCase):
+    def remove(self, file, changed, *ids):
+        """Commit a change, and then wipe some hosts; return the placement that they were in."""
+        world = self.running(file, founded=False)
+        self.apply(changed)
+        world.run(3)
+        before = holdings(world)
+        for id in ids:
+            world[id].leave()
+            world.await_end(world[id], 15)
+            world[id].lose_disk()
+        world.run(3)
+        return before
+
+    def delay_revisions(self, seconds):
+        """Delay each response that carries a revision; return the patch."""
+        round_trip = Sync._round_trip
+
+        async def slow(sync, peer, message):
+            answer = await round_trip(sync, peer, message)
+            if getattr(answer, "document", b""):
+                await deferLater(sync._clock, seconds)
+            return answer
+
+        return self.patch(Sync, "_round_trip", slow)
+
+    def expect_single_handover(self, placement, *ids, seconds=10):
+        """Start some hosts, and assert that each data point moves to `placement` at most once."""
+        world = self.world
+        seen = [holdings(world)]
+        world.start(*ids)
+        end = world.now + seconds
+        world.run_until(lambda: seen.append(holdings(world)) or world.now >= end, 2 * seconds)
+        assert_that(holdings(world), equal_to(placement))
+        for id in world.machines:
+            acquired = [datum for was, now in pairwise(seen) for datum in now[id] - was[id]]
+            assert_that(sorted(acquired), equal_to(sorted(placement[id] - seen[0][id])), id)
+
+
+class LostMajorityTests(ReinstalledHostCase):
+    """The lost votes leave no majority, so a forced reconfiguration restores them."""
+
+    def reinstall(self, file, *ids, current=False, seconds=10):
+        changed = with_data(file, *data_of(file), "added")
+        placement = self.remove(file, changed, *ids)
+        self.world.agree(changed if current else file, *ids)
+        self.expect_single_handover(placement, *ids, seconds=seconds)
+        disks = {id: self.node(id).parts.consensus.state.disk for id in self.world.machines}
+        assert_that(self.node().committed.members, equal_to(disks))
+
+    def test_half_of_a_pair_gets_its_share_once(self):
+        for id, current in (("n0", True), ("n1", False)):
+            self.reinstall(larger(2, 3, witness=WITNESS), id, current=current)
+
+    def test_two_of_three_get_their_shares_once(self):
+        for type in ("shard", "failover"):
+            self.reinstall(with_system(larger(3, 5), type=type), "n0", "n1")
+
+    def test_slow_transfers_move_nothing_else(self):
+        self.delay_revisions(2)
+        self.reinstall(larger(2, 3, witness=WITNESS), "n1", seconds=20)
