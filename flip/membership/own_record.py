@@ -81,6 +81,7 @@ class OwnRecord:
         concerns: frozenset[str] = frozenset(),
         roles: bytes | None = None,
         subnets: bytes | None = None,
+        files: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
         given = {
@@ -92,6 +93,7 @@ class OwnRecord:
             "impairments": impairments,
             "roles": roles,
             "subnets": subnets,
+            "files": files,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

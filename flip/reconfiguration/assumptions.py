@@ -45,7 +45,7 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
     for name, system in after.items():
         outlook = _gossiped(record, name)
         unchanged = name in before and _terms(before[name]) == _terms(system)
-        if answer is None and can_answer(record):
+        if answer is None and can_answer(record) and id not in change.vouching:
             outlook = _unable(outlook, SILENT, unchanged=unchanged)
         elif objects(change, id):
             outlook = _unable(outlook, OBJECTING, unchanged=unchanged)

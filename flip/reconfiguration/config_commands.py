@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -25,6 +25,7 @@ from flip.consensus.revision import (
     decode,
     encode,
     file_digest,
+    fingerprint,
     first,
     shared,
 )
@@ -42,9 +43,11 @@ from flip.membership.roster import Roster
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.reconfiguration import effects
 from flip.reconfiguration.assumptions import can_answer
+from flip.reconfiguration.peer_files import vouches_for
 from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
 from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import RESTART_GRACE, ConsensusResponse, Record, Status
 
 IN_FORCE, NOT_ASKED, OVERTAKEN = "in force", "not asked", "overtaken"
@@ -192,6 +195,38 @@ class ConfigCommands:
         check_whole(file)
         return file, equivalent(file, now.file)
 
+    async def suits_host(self, file: Values) -> bool:
+        """Return whether this host alone finds that it can serve as well under a file as now."""
+        now, reloader = self.predecessor(), self._reloader
+        try:
+            wanted = await reloader.in_thread(with_file, now, encode(now), file)
+            if await reloader.examine(wanted):
+                return False
+            unservable, forecast = await reloader.foresee(wanted)
+        except (CannotAgree, ConfigError):
+            return False
+        if unservable or forecast is None:
+            return False
+        record = self._node.parts.membership.own.record
+        for name, outlook in forecast.outlooks.items():
+            fails_anew = outlook.state >= EligibilityState.FAILING > eligibility_state(record, name)
+            if outlook.obstacles or fails_anew:
+                return False
+        return True
+
+    async def _vouching(self, file: Values, answers: Container[str]) -> list[str]:
+        """Before the first revision, return the silent peers that run or have approved a file."""
+        parts, reloader = self._node.parts, self._reloader
+        roster = parts.membership.roster
+        silent = [id for id in roster.others if roster.present(id) and id not in answers]
+        if self.consensus.number or not silent:
+            return []
+        records = _records_of(roster, silent)
+        digest = (await reloader.parse(file)).digest
+        new_digest = None if digest == parts.config.digest else digest
+        wanted = await reloader.in_thread(fingerprint, file)
+        return [id for id, record in records.items() if vouches_for(record, wanted, new_digest)]
+
     async def review(
         self,
         file: Values,
@@ -223,13 +258,16 @@ class ConfigCommands:
         roster = parts.membership.roster
         if unsupported := [*older_nodes.refusals(roster, now.file, file, answers=answers)]:
             raise ConfigError(NEW_FILE, tuple(one.problem for one in unsupported))
+        vouching = await self._vouching(file, answers)
         present = [*filter(consensus.acceptor_set.present, wanted.members)]
         departed = None
         if wanted.leaving and 2 * len({*present} & {*wanted.wanted}) > len(wanted.wanted):
             departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
             present = [*filter(consensus.acceptor_set.present, present)]  # one may have left since
         held, records = _claims_of(roster, present), _records_of(roster, present)
-        change = effects.Proposal(before, after, final, held, present, answers, records, departed)
+        change = effects.Proposal(
+            before, after, final, held, present, answers, records, departed, vouching
+        )
         prediction = await self._reloader.in_thread(predict, change)
         vanished = roster.absent - roster.left - roster.confirmed
         doubled = await self._reloader.in_thread(_double_owners, change, vanished)

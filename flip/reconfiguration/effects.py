@@ -34,6 +34,7 @@ class Proposal(NamedTuple):
     :ivar answers: the results of examining the change on each host that replied.
     :ivar records: the latest gossiped record of each present member that has one.
     :ivar departed: the configuration once the removed servers have left, if they can.
+    :ivar vouching: the silent nodes whose gossiped eligibility is known to hold after the change.
     """
 
     before: Config
@@ -44,6 +45,7 @@ class Proposal(NamedTuple):
     answers: Mapping[str, ConsensusResponse]
     records: Mapping[str, Record] = MappingProxyType({})
     departed: Config | None = None
+    vouching: Collection[str] = ()
 
     @property
     def settled(self) -> Config:

@@ -19,8 +19,10 @@ from flip.log import Logger, few
 from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.edits import Comparison, FileEdits, compare
+from flip.reconfiguration.peer_files import not_restarted
 from flip.reconfiguration.reload import Reload
 from flip.timers import Timers
+from flip.wire.files import FileReport, encode_files
 
 PAUSE = 1.0  # seconds between checks while a requested file is not in effect
 SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
@@ -60,6 +62,7 @@ class FileWatch:
         self._replaced = ""  # the fingerprint of the file before a local reload
         self._unreloaded: list[str] = []  # the peers that may still run that file
         self._last_outdated: str | None = None  # the last peer that had not restarted with the file
+        self._approved = False  # see `FileReport.approved`
         reloader.on_followed(lambda: self._schedule(0))
 
     @property
@@ -89,6 +92,8 @@ class FileWatch:
             self._requested = base != file
         if self._requested and loaded.invalid is None and base is not None:
             self._reloader.pending = fingerprint(file)
+        self._reloader.on_programs(self._publish)
+        self._publish()
         self._schedule(0)
 
     def stop(self) -> None:
@@ -235,11 +240,13 @@ class FileWatch:
         """Apply the startup file, unless a peer that lacks it still runs the previous one."""
         reloader, roster = self._reloader, self._node.parts.membership.roster
         peers = roster.others
-        answers = await self._consensus.poll(filter(self._consensus.acceptor_set.present, peers))
+        present = [*filter(self._consensus.acceptor_set.present, peers)]
+        answers = {} if self._not_restarted() else await self._consensus.poll(present)
         if self._consensus.number:
             return
         others = {id: one for id, one in answers.items() if one.pending != reloader.pending}
         waiting = [id for id, one in others.items() if one.running == reloader.fingerprint]
+        waiting = waiting or self._not_restarted()  # records may have arrived during the poll
         unseen = older_nodes.unseen(roster, reloader.shared, reloader.loaded.file, answers)
         unknown = [*filter(roster.present, unseen)]
         if unknown:
@@ -249,8 +256,24 @@ class FileWatch:
         elif not self._is_due():
             self._alarm("has edits that are not committed")
         else:
+            file = shared(reloader.loaded.file)
+            if any(map(self._consensus.acceptor_set.present, {*present} - answers.keys())):
+                # The review of a silent peer cannot ask this node either.
+                self._approved = await self._config_commands.suits_host(file)
+                self._publish()
             together = not others and len(answers) == len(peers)
-            await self._attempt(shared(reloader.loaded.file), locally=not together)
+            await self._attempt(file, locally=not together)
+
+    def _not_restarted(self) -> list[str]:
+        reloader = self._reloader
+        return not_restarted(self._node.parts.membership, reloader.fingerprint, reloader.pending)
+
+    def _publish(self) -> None:
+        """Gossip this node's files until it runs a revision."""
+        reloader, files = self._reloader, b""
+        if not reloader.loaded.config.revision:
+            files = encode_files(FileReport(reloader.fingerprint, reloader.pending, self._approved))
+        self._node.parts.membership.own.amend(files=files)
 
     def _is_due(self) -> bool:
         now = self._node.parts.clock.seconds()
@@ -299,6 +322,7 @@ class FileWatch:
 
     def _settle(self) -> None:
         self._requested, self._reason, self._reloader.pending = False, "", ""
+        self._publish()
         self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
 
     def _alarm(self, condition: str) -> None:

@@ -91,6 +91,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     features: Incarnation = 0  # a bit for each optional message or setting that it understands
     roles: Standings = b""  # encoded by `flip.wire.roles`
     subnets: Standings = b""  # encoded by `flip.wire.subnets`
+    files: Digest = b""  # encoded by `flip.wire.files`
 
     @property
     def stamp(self) -> tuple[int, int]:

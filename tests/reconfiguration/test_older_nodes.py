@@ -29,7 +29,7 @@ class OlderNodeTests(ReconfigurationCase):
     def downgrade(self, id, restart=RestartState.UNSUPPORTED):
         """Make a node look like an older one to its peers."""
         node = self.node(id)
-        node.parts.membership.own._publish(frozenset(), restart=restart, features=0)
+        node.parts.membership.own._publish(frozenset(), restart=restart, features=0, files=b"")
         if restart == RestartState.UNSUPPORTED:
             self.patch(node.parts.consensus._host, "annotate", lambda answer: answer)
         self.world.run(1)

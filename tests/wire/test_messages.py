@@ -86,6 +86,7 @@ class CodecTests(SynchronousTestCase):
             0,
             b"",
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -145,7 +146,7 @@ class RollingUpgradeTests(SynchronousTestCase):
         assert_that(decode_sync(pack([*unpack(encode(message)), *more])), equal_to(message))
 
     def test_extra_fields_in_updates_and_records_are_ignored(self) -> None:
-        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, b"", b"", {"new": "field"}]
+        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, b"", b"", b"", {"new": "field"}]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)
@@ -157,6 +158,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             {"standings": b"\0"},
             {"features": 1},
             {"subnets": b"\x90"},
+            {"files": bytes(8)},
             {"revision": 1},
             {"revision": 1 << 40},
         ):

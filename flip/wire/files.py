@@ -1,0 +1,36 @@
+"""Which files a node has before the first revision, for peers that cannot ask it over TCP."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flip.wire.messages import Record
+
+SIZE = 8  # bytes of a fingerprint
+APPROVED = b"\x01"
+
+
+class FileReport(NamedTuple):
+    """The fingerprints of `ConsensusResponse.running` and `pending`, in hexadecimal.
+
+    :ivar approved: whether the node has found that its host can serve under the pending file.
+    """
+
+    running: str
+    pending: str = ""
+    approved: bool = False
+
+
+def encode_files(report: FileReport) -> bytes:
+    """Encode a record's `files`."""
+    approval = APPROVED if report.pending and report.approved else b""
+    return bytes.fromhex(report.running + report.pending) + approval
+
+
+def file_report(record: Record | None) -> FileReport | None:
+    """Return a member's report; None if it runs a revision or an older version, or is unknown."""
+    if record is None or len(record.files) < SIZE:
+        return None
+    running = record.files[:SIZE].hex()
+    pending = record.files[SIZE : 2 * SIZE].hex()
+    return FileReport(running, pending, record.files.startswith(APPROVED, 2 * SIZE))
