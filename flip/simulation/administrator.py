@@ -51,12 +51,18 @@ class Administrator:
         self._refusals: set[str] = set()
         self._unseen: set[str] = set()  # the nodes that had not accepted the previous file
         self._runs: dict[str, object] = {}  # each machine's node when the last change began
+        self._force = False  # whether the last change is forced
         self._ticking = False
 
     @property
     def done(self) -> bool:
         """True if all nodes run the latest file and no task is pending."""
         return not self._tasks and all(map(self._is_current, self._world.machines.values()))
+
+    @property
+    def file(self) -> File:
+        """The file that the operator has deployed last."""
+        return self._file
 
     def change(self, method: Method, file: File | None = None) -> None:
         """Queue a change behind all earlier ones; without `file`, drop the previous key."""
@@ -84,7 +90,8 @@ class Administrator:
         self._refusals.clear()
         self._unseen = {one.id for one in self._members() if not self._has_accepted(one)}
         self._runs = {one.id: one.node for one in self._members()}
-        if method is Method.APPLY:
+        self._force = method is Method.FORCE
+        if method in (Method.APPLY, Method.FORCE):
             yield from self._apply(file)
         self._file, self._fingerprint = file, fingerprint(shared(file))
         if method is Method.RELOAD:
@@ -115,7 +122,7 @@ class Administrator:
         yield from self._pause(2.0)
 
     def _apply(self, file: File) -> Task:
-        request = {"file": dict(file)}
+        request = {"file": dict(file), "force": self._force}
         while not _is_committed(
             (yield from self._ask(lambda one: one.config_commands.apply(request)))
         ):
@@ -166,8 +173,13 @@ class Administrator:
             yield from self._reload_all()
 
     def _ask(self, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
-        """Run a command on a random node; the generator returns its result or error."""
-        return (yield from self._command(self._rng.choice(self._members()), command))
+        """Run a command on a random node; the generator returns its result or error.
+
+        A host with broken TCP is the last choice, because its command would only time out.
+        """
+        members, broken = self._members(), self._world.network.largest_write
+        connected = [machine for machine in members if machine.address not in broken]
+        return (yield from self._command(self._rng.choice(connected or members), command))
 
     def _command(self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
         node, reactor = _node(machine), machine.reactor

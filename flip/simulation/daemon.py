@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -12,17 +13,18 @@ from twisted.python.failure import Failure
 
 from flip.addresses.provider import AddressProvider, Results
 from flip.assembly import NodeEnvironment, ReconfigurableNode
-from flip.config import Config
+from flip.config import Config, Problem
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.active_config import ActiveConfig, starting
 from flip.consensus.revision import Revision
+from flip.errors import ConfigError
 from flip.programs.call import HookCall, HookResult
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
 from flip.simulation.health import SimulatedProber
 from flip.simulation.history import SimulatedHistory
 from flip.simulation.hooks import SimulatedHooks
-from flip.simulation.host import SimulatedHost, found_hooks
+from flip.simulation.host import PATH, SimulatedHost, found_hooks
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -77,6 +79,7 @@ class SimulatedNode(ReconfigurableNode):
             echo=lambda: SimulatedEcho(reactor, world.network, random.Random(f"{seed} echo")),
             failed=machine.stop,
             ciphers=world.ciphers,
+            switching=partial(_switching, machine),
             history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
         )
@@ -123,6 +126,13 @@ class SimulatedNode(ReconfigurableNode):
         super().activate(loaded)
         if not had_addresses and self.parts.addresses is not None:
             _report_as_hooks(self._machine, self.parts.addresses.provider)
+
+
+@contextmanager
+def _switching(machine: Machine, loaded: ActiveConfig) -> Iterator[None]:
+    if machine.cannot_switch:
+        raise ConfigError(PATH, (Problem("", "this host cannot activate it"),))
+    yield
 
 
 def _loaded(config: Config) -> ActiveConfig:

@@ -71,6 +71,7 @@ class Machine:
         `slow` succeed just before their timeout.
     :ivar current_hooks: by data point, the hook that has started during this run and not ended.
     :ivar blind: true while a fault makes the running node ignore its peers.
+    :ivar cannot_switch: true while a running node fails to activate any other configuration.
     :ivar state_calls: by system and member, the last state hook call.
     :ivar file: the configuration file; None if the node does not take part in consensus.
     :ivar interfaces: every interface ever created; those in `lacks` are never created.
@@ -113,6 +114,7 @@ class Machine:
         self.slow: set[tuple[str, str]] = set()
         self.current_hooks: dict[Point, HookCall] = {}
         self.blind = False
+        self.cannot_switch = False
         self.state_calls: dict[tuple[str, str], str] = {}
         self.state_hook_time = 0.0  # the total seconds of its successful state hooks
         self.runs: list[tuple[float, str, str]] = []

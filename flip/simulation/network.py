@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable
@@ -48,6 +49,8 @@ class Network:
     :ivar duplication: the probability that a datagram arrives twice.
     :ivar reordering: the probability that a datagram is delayed so that later ones overtake it.
     :ivar udp_only: true while a firewall blocks all TCP traffic.
+    :ivar largest_write: by address, the most bytes that one TCP write from or to it may have.
+        A larger one stalls its connection; with a negative limit, no connection opens.
     :ivar arp_passes: true if partitions are firewall rules, which address probes pass.
     :ivar changes: the number of connectivity changes so far.
     :ivar sent: datagram counts by source address.
@@ -62,6 +65,7 @@ class Network:
         self.duplication = 0.0
         self.reordering = 0.0
         self.udp_only = False
+        self.largest_write: dict[str, int] = {}
         self.arp_passes = False
         self.changes = 0
         self.sent: Counter[str] = Counter()
@@ -111,10 +115,15 @@ class Network:
         """Return whether packets can travel in both directions between two addresses."""
         return self.passes(one, two) and self.passes(two, one)
 
-    def carries(self, source: str, target: str) -> bool:
-        """Return whether a TCP segment sent now, and its acknowledgement, both arrive."""
+    def hinders_tcp(self, source: str, target: str, size: float = math.inf) -> bool:
+        """Return whether a firewall or an MTU black hole stops a write of this size, or of any."""
+        limit = min(self.largest_write.get(address, math.inf) for address in (source, target))
+        return self.udp_only or size > limit
+
+    def carries(self, source: str, target: str, size: int = 0) -> bool:
+        """Return whether a TCP write of `size` bytes, and its acknowledgement, both arrive now."""
         return (
-            not self.udp_only
+            not self.hinders_tcp(source, target, size)
             and self.mutual(source, target)
             and not (self.loss and self._rng.random() < self.loss)
         )

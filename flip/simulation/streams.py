@@ -122,6 +122,7 @@ class Stream:
         self._early: list[bytes] = []
         self._closed = False
         self._queue: list[Callable[[], None]] = []  # events not yet sent to the peer, in order
+        self._largest = 0  # the bytes of the largest write among those
         self._sending = False
         self._retries = 0
         reactor.streams[self] = None
@@ -138,6 +139,7 @@ class Stream:
     def write(self, data: bytes) -> None:
         if not self._closed and not self.disconnecting and not self._reactor.dead:
             self._network.sent_bytes[self._reactor.address] += len(data)
+            self._largest = max(self._largest, len(data))
             self._send(partial(self.peer._receive, data))
 
     def writeSequence(self, data: Iterable[bytes]) -> None:
@@ -157,6 +159,7 @@ class Stream:
     def break_off(self, *, silently: bool = False) -> None:
         """Discard unsent data and send a reset, or send nothing if `silently` is true."""
         self._queue.clear()
+        self._largest = 0
         if not silently:
             self._send(partial(self.peer._end, ConnectionLost()))
 
@@ -187,8 +190,9 @@ class Stream:
 
     def _transmit(self) -> None:
         network = self._network
-        if network.carries(self._reactor.address, self._peer_address):
+        if network.carries(self._reactor.address, self._peer_address, self._largest):
             self._retries = 0
+            self._largest = 0
             arrivals, self._queue = self._queue, []
             network.schedule(network.delay(), partial(self._arrive, arrivals))
         elif (pause := backoff(self._retries, RETRANSMISSION, math.inf)) <= LONGEST_BACKOFF:

@@ -193,6 +193,12 @@ class World(Environment[Machine]):
         """Have the administrator make a change, with one of `files` if the method takes one."""
         self._administrate().change(method, None if file is None else self._files[file])
 
+    def file(self, name: str | None = None) -> Mapping[str, Any]:
+        """Return one of `files`, or by default the file that was deployed to all hosts last."""
+        if name is not None:
+            return self._files[name]
+        return self._description if self._administrator is None else self._administrator.file
+
     def move(self, name: str, target: str) -> None:
         """Have the administrator move a data point or a failover system."""
         self._administrate().move(name, target)

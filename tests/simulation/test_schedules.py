@@ -33,10 +33,13 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.schedules.campaign import CHUNK, Progress, campaign, play_seeds
 from flip.simulation.schedules.changing import CHANGES
-from flip.simulation.schedules.generator import CHANGING, CONSENSUS, PENALTIES, generate
+from flip.simulation.schedules.generator import CHANGING, CONSENSUS, OUTDATED, PENALTIES, generate
+from flip.simulation.schedules.outdated import EDITS
 from flip.simulation.schedules.shrinking import broken, shrink
 from flip.simulation.world import Violation
+from tests.cluster.case import larger
 from tests.matchers import has_items
+from tests.reconfiguration.case import with_data
 from tests.simulation.rules_off import RULES, switched_off
 
 SAMPLE = int(os.environ.get("FLIP_SCHEDULES", "200"))
@@ -346,6 +349,43 @@ class ChangingTests(SynchronousTestCase):
             schedule, lambda tried: broken(tried) is None and "rollout 5@3" in tried.faults
         )
         assert_that(short.faults, equal_to(schedule.faults))
+
+
+class OutdatedTests(SynchronousTestCase):
+    """Schedules in which nodes stay on an older configuration."""
+
+    def test_generator_covers_every_reason_and_kind_of_change(self):
+        schedules = [generate(seed) for seed in range(OUTDATED, OUTDATED + 150)]
+        kinds = {fault.kind for schedule in schedules for fault in schedule.parsed}
+        reasons = {"no-tcp", "stall-tcp", "unusable", "reinstall", "rollout"}
+        assert_that(reasons - kinds, empty())
+        changes = {file.partition("-")[2] for schedule in schedules for file in schedule.files}
+        assert_that(EDITS.keys() - changes, empty())
+
+    def test_each_reason_keeps_a_node_behind_until_it_ends(self):
+        config = larger(3, 2) | {"gossip_interval": 3000}
+        files = {
+            "first": config,
+            "second": with_data(config, "d0"),
+            "third": with_data(config, "d1"),
+        }
+        reasons = (
+            ("force second@2", "no-tcp n2@4-30", "force third@5"),
+            ("force second@2", "stall-tcp n2@4-30", "force third@5"),
+            ("unusable n2@4-30", "force third@5"),
+            ("unusable n2@4-30", "rollout third@5"),
+            ("reinstall n2/third@4-30",),
+            ("force third@2", "no-tcp n2@4-30", "reinstall n2/first@5-30"),
+        )
+        for faults in reasons:
+            digests = []
+
+            def watch(world, digests=digests):
+                machines = world.machines.values()
+                world.schedule(29, lambda: digests.extend(one.config.digest for one in machines))
+
+            play(Schedule(config, 1, 30, faults, files=files), watch)
+            assert_that([digests.count(digest) for digest in digests], equal_to([2, 2, 1]), faults)
 
 
 class ShrinkingTests(SynchronousTestCase):

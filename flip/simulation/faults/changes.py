@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, ClassVar, Self
 from flip.config import Config
 from flip.errors import BadFault, CannotMove
 from flip.simulation.faults import notation
-from flip.simulation.faults.fault import Fault, SingleEvent
+from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
 from flip.simulation.method import Method
 
 if TYPE_CHECKING:
+    from flip.simulation.machine import Machine
     from flip.simulation.world import World
 
 
@@ -49,6 +50,15 @@ class Apply(SingleEvent):
             world.roll_out(self.file)
         else:
             world.change(self.method, self.file)
+
+
+@dataclass(frozen=True)
+class ForcedApply(Apply):
+    """``flip apply --force``, which also commits a change that a running node cannot receive."""
+
+    kind: ClassVar[str] = "force"
+    method: ClassVar[Method | None] = Method.FORCE
+    offered: ClassVar[bool] = False
 
 
 @dataclass(frozen=True)
@@ -131,9 +141,73 @@ class MoveTo(SingleEvent):
         world.move(self.name, self.target)
 
 
+@dataclass(frozen=True)
+class Reinstall(NodeFault):
+    """Hosts that are installed again, with a file that may differ from the cluster's."""
+
+    kind: ClassVar[str] = "reinstall"
+    form: ClassVar[str] = "NODE[,NODE]/FILE@TIME[-TIME]"
+    example: ClassVar[str] = "flip1/old.json@20-140"
+    meaning: ClassVar[str] = (
+        "the host boots with this file and an empty state directory. At the end time it gets the"
+        " cluster's file, and restarts unless it runs a revision."
+    )
+    offered: ClassVar[bool] = False
+
+    file: str
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        what, span = notation.timed(text)
+        nodes, _, file = what.partition("/")
+        if not file:
+            raise BadFault("the file name is missing")
+        return cls(span, notation.names(nodes), file)
+
+    @property
+    def rest(self) -> str:
+        return f"{','.join(self.nodes)}/{self.file}@{self.span}"
+
+    def impose(self, world: World) -> None:
+        for node in self.nodes:
+            world[node].reboot()
+            world[node].lose_disk()
+            world[node].file = world.file(self.file)
+        super().impose(world)
+
+    def lift(self, world: World, others: Sequence[Fault]) -> None:
+        for node in self.nodes:
+            world[node].file = world.file()
+            self.clear(world[node])
+
+    def inject(self, machine: Machine) -> None:
+        machine.start()
+
+    def clear(self, machine: Machine) -> None:
+        if machine.node is not None and not machine.config.revision:
+            machine.kill()
+            machine.start()
+
+
+@dataclass(frozen=True)
+class Unusable(NodeFault):
+    """A host on which every change passes the review, but cannot be activated."""
+
+    kind: ClassVar[str] = "unusable"
+    example: ClassVar[str] = "flip1@20-140"
+    meaning: ClassVar[str] = "the running node cannot activate a different configuration."
+    offered: ClassVar[bool] = False
+
+    def inject(self, machine: Machine) -> None:
+        machine.cannot_switch = True
+
+    def clear(self, machine: Machine) -> None:
+        machine.cannot_switch = False
+
+
 def need_consensus(faults: Iterable[Fault]) -> bool:
-    """Return whether any of these faults is a change through consensus."""
+    """Return whether any of these faults needs nodes that take part in consensus."""
     return any(
-        isinstance(one, MoveTo) or (isinstance(one, Apply) and one.method is not None)
+        isinstance(one, MoveTo | Reinstall) or (isinstance(one, Apply) and one.method is not None)
         for one in faults
     )

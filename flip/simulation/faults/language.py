@@ -48,6 +48,8 @@ KINDS: dict[str, type[Fault]] = {
         network.Reorder,
         network.Latency,
         network.BlockTCP,
+        network.NoTCP,
+        network.StallTCP,
         hooks.FailHook,
         hooks.HangHook,
         hooks.SlowHook,
@@ -74,10 +76,13 @@ KINDS: dict[str, type[Fault]] = {
         operators.NoWitness,
         changes.Apply,
         changes.MoveTo,
+        changes.ForcedApply,
         changes.ReloadAll,
         changes.Redeploy,
         changes.Rotate,
         changes.FileByFile,
+        changes.Reinstall,
+        changes.Unusable,
         clocks.Slow,
         clocks.SlowDisk,
         clocks.HangDisk,
@@ -122,8 +127,9 @@ def check(
     :raises BadFault: at least one fault is invalid; the error lists all of them.
     """
     applied = [one for one in faults if isinstance(one, changes.Apply)]
+    with_file = [one for one in faults if isinstance(one, changes.Apply | changes.Reinstall)]
     found = [
-        f"{shown(str(one))}: there is no such file" for one in applied if one.file not in files
+        f"{shown(str(one))}: there is no such file" for one in with_file if one.file not in files
     ]
     applied = sorted((one for one in applied if one.file in files), key=lambda one: one.span.begin)
     for fault in faults:

@@ -13,14 +13,17 @@ from flip.config.locations import shown
 from flip.errors import BadFault
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import notation
-from flip.simulation.faults.fault import Fault
+from flip.simulation.faults.fault import Fault, NodeFault
 from flip.simulation.faults.notation import Span, number
 
 if TYPE_CHECKING:
+    from flip.simulation.machine import Machine
     from flip.simulation.network import Network
     from flip.simulation.world import World
 
 Group = tuple[str, ...]
+
+SHORT_WRITE = 500  # bytes; less than any revision, and enough for the state of a few nodes
 
 
 @dataclass(frozen=True)
@@ -259,3 +262,30 @@ class BlockTCP(_Setting):
 
     def reset(self, world: World) -> None:
         world.network.udp_only = False
+
+
+@dataclass(frozen=True)
+class NoTCP(NodeFault):
+    """A firewall on single hosts that allows only UDP."""
+
+    kind: ClassVar[str] = "no-tcp"
+    example: ClassVar[str] = "flip1@60-180"
+    meaning: ClassVar[str] = "all TCP traffic from and to the node is dropped."
+    offered: ClassVar[bool] = False
+
+    def inject(self, machine: Machine) -> None:
+        machine.world.network.largest_write[machine.address] = -1
+
+    def clear(self, machine: Machine) -> None:
+        machine.world.network.largest_write.pop(machine.address, None)
+
+
+@dataclass(frozen=True)
+class StallTCP(NoTCP):
+    """An MTU black hole: connections open and short messages pass, but a revision does not."""
+
+    kind: ClassVar[str] = "stall-tcp"
+    meaning: ClassVar[str] = "TCP transfers from and to the node stall, unless they are short."
+
+    def inject(self, machine: Machine) -> None:
+        machine.world.network.largest_write[machine.address] = SHORT_WRITE

@@ -57,7 +57,7 @@ def changing(
         changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
         if services and rng.random() < 0.5:
             changes = SERVICE_CHANGES
-        found = _change(rng, description, config, changes)
+        found = random_change(rng, description, config, changes)
         if found is not None:
             what, description, config = found
             name = f"{len(files) + 1}-{what}"
@@ -128,7 +128,7 @@ def _is_slow(fault: str) -> bool:
     return isinstance(slow, SlowStop) and slow.seconds > QUICK_STOP
 
 
-def _change(
+def random_change(
     rng: random.Random, description: Settings, before: Config, changes: Mapping[str, Edit]
 ) -> tuple[str, Settings, Config] | None:
     """Return a random change's name, JSON and `Config`, or None if no allowed one was found."""

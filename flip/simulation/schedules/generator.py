@@ -30,6 +30,7 @@ from flip.simulation.schedules.lease_faults import (
     slow_guards,
     stuck,
 )
+from flip.simulation.schedules.outdated import with_outdated_nodes
 from flip.simulation.schedules.roles import with_roles
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.schedules.services import add_service, fence_faults, service_faults
@@ -54,6 +55,7 @@ DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data poi
 SERVICES = 5_000_000  # first seed with units, roles, pauses and watchdogs
 SILENCE = 6_000_000  # first seed with primaries that are silent or slow to boot
 HUNG_DISKS = 7_000_000  # first seed with disks that hang
+OUTDATED = 8_000_000  # first seed with nodes that stay on an older configuration
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 
 
@@ -64,10 +66,13 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     seed `CONSENSUS` on by consensus. From seed `RESTARTS` on, nodes also restart gracefully, and
     only a quarter of the schedules have changes. From seed `PENALTIES` on, the system has several
     checks. From seed `SERVICES` on, it has a service instead, and from seed `SILENCE` on a primary.
-    From seed `HUNG_DISKS` on, disks hang in a schedule of any earlier kind.
+    From seed `HUNG_DISKS` on, disks hang in a schedule of any earlier kind. From seed `OUTDATED`
+    on, nodes stay on an older configuration for minutes.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= OUTDATED:
+        return with_outdated_nodes(seed, servers)
     if seed >= HUNG_DISKS:
         return _with_hung_disks(seed, servers)
     if seed >= SILENCE:
