@@ -43,10 +43,21 @@ class ReleasedHolding(Holding):
         retry: IDelayedCall | None = None,
         **later: Any,
     ) -> None:
-        super().__init__(phase, started, begun, **later)
-        self.again, self.recorded, self.outdated = again, recorded, outdated
-        self.kept, self.cleaning, self.running = kept, cleaning, running
-        self.failures, self.error, self.retry = failures, error, retry
+        super().__init__(
+            phase,
+            started,
+            begun,
+            again=again,
+            recorded=recorded,
+            outdated=outdated,
+            kept=kept,
+            cleaning=cleaning,
+            running=running,
+            failures=failures,
+            error=error,
+            retry=retry,
+            **later,
+        )
 
 
 class Rivals(RivalClaims):

@@ -187,11 +187,11 @@ class ReleasedAttempts:
             self._drop(datum, holding)
         elif end is AttemptResult.FAILED:
             seconds = pause(holding.failures)
-            holding.retry = self._clock.callLater(seconds, self._resume, datum, holding)
+            holding.wait(self._clock.callLater(seconds, self._resume, datum, holding))
         self._mark(datum)
 
     def _resume(self, datum: str, holding: Holding) -> None:
-        holding.retry = None
+        holding.waited()
         self._mark(datum)
 
 
@@ -240,7 +240,7 @@ class ReleasedVerification(Verification):
 
     def keep(self, datum: str, holding: Holding) -> Deferred[bool | None]:  # type: ignore[override]
         """Fire with whether a resource from a previous run is present; None if cancelled."""
-        holding.kept = False
+        holding.try_keeping()
         return Deferred.fromCoroutine(self._verify(datum, holding))
 
 

@@ -298,7 +298,7 @@ class Attempts:
             calls.append(
                 (self._begin if event == "alive" else self._resource_table.down)(datum, holding)
             )
-            holding.running, holding.overtaken, holding.began = event, False, began
+            holding.start_hook(event, began)
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
         seconds, due = self._clock.seconds() - began, self._hook_queue.outstanding
@@ -326,7 +326,7 @@ class Attempts:
         try:
             error = await self._run(call, holding)
         except CancelledError:
-            holding.running, holding.again = None, holding.phase is Phase.HELD
+            holding.alive_abandoned()
             return AttemptResult.UNDECIDED
         # The operator may have interrupted a repair that was running when the pause began.
         excused = self._resource_table.paused > paused and holding.phase is Phase.HELD
@@ -334,8 +334,7 @@ class Attempts:
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
-        holding.started, holding.begun, holding.again = True, True, False
-        holding.cleaning = False
+        holding.begin_alive()
         call = self._resource_table.alive(datum)
         if isinstance(self._permit, UnrestrictedPermit) and len(call.members) == 1:
             return call
@@ -359,13 +358,9 @@ class Attempts:
             return AttemptResult.HELD
         if self._stopped:
             return AttemptResult.UNDECIDED
-        if error.killed:
-            holding.fresh = False  # the killed hook may have brought the resource up
-        elif error.clean and holding.phase is Phase.TAKING:
-            holding.started, holding.begun = untouched
-        holding.again = holding.again or holding.phase is Phase.HELD
+        holding.alive_failed(untouched, killed=error.killed, clean=error.clean)
         if call.hook.provided and error.details.startswith(f"{call.hook.name}: "):
-            holding.repair = ServiceRepair.NONE  # only the VIPs have failed
+            holding.service_started()
         if self._is_obsolete(call):
             holding.reset_backoff()
             return AttemptResult.UNDECIDED
@@ -412,8 +407,8 @@ class Attempts:
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
         """Run a hook; return its failure, or None on success."""
-        holding.running, holding.overtaken, began = call.event, False, self._clock.seconds()
-        holding.began = began
+        began = self._clock.seconds()
+        holding.start_hook(call.event, began)
         if call.event == "down":
             ended = await release(self._runner, call, self._resource_table.replacements)
         elif (needed := _needed(call, holding)) is None:
@@ -442,23 +437,18 @@ class Attempts:
 
         :param due: the number of hooks that were running or queued when it ended.
         """
-        holding.running = None
         succeeded = isinstance(ended, HookResult)
         self.durations[call.event, succeeded].add(seconds)
         if isinstance(ended, HookResult):
             redundant = holding.phase is Phase.HELD or holding.kept or not holding.recorded
             self.durations.succeeded(call, ended.duration, redundant=redundant)
-            holding.failures, holding.error, holding.missing = 0, None, False
+            holding.hook_succeeded()
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None
-        holding.failures += 1
+        holding.hook_failed(f"{call.event}: {ended.details}", seconds)
         blameless = call.hook.program.provided or ended.refused or self._permit.lapsed(call.datum)
         if call.event == "alive" and not blameless:
             self.durations.failed[call.hook][call.datum] = call.members
-        holding.took = seconds
-        if holding.failures == 1:
-            holding.failing_since = holding.began
-        holding.error = f"{call.event}: {ended.details}"
         listed = self.hook_log.failed(call.event, call.datum, holding.failures, ended.details, due)
         if listed and holding.failures == 1:  # retries would only repeat the event
             text = f"{call.system}: {call.event} {call.datum} failed: {ended.details}"
@@ -480,12 +470,12 @@ class Attempts:
         otherwise the claim is dropped after `NEVER_LIVE_FAILURES` failures.
         """
         if "verify" in self._resource_table.hooks:
-            holding.running, holding.began = "check", self._clock.seconds()
+            holding.start_absence_check(self._clock.seconds())
             ended = await attempt(self._runner, self._resource_table.verify(datum))
-            holding.running = None
+            holding.end_check()
             if self._stopped:
                 return AttemptResult.UNDECIDED
-            holding.fresh = isinstance(ended, HookFailed)
+            holding.absence_checked(present=isinstance(ended, HookResult))
             absent = isinstance(ended, HookFailed) and self._suggests_absent(ended)
         else:
             absent = holding.failures >= NEVER_LIVE_FAILURES

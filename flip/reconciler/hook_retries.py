@@ -5,13 +5,11 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 
 from flip.process.memories import Memory, Parts
+from flip.reconciler.holding import FLAGS as FLAGS
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-
-# The attributes of a `Holding` that say what its hooks may have done.
-FLAGS = ("started", "begun", "again", "recorded", "kept", "fresh", "vague", "missing")
 
 
 class Retry(Memory, frozen=True):
@@ -65,7 +63,7 @@ class HookRetries:
                 one.retry.getTime() if one.retry is not None and one.retry.active() else None,
                 one.took,
                 max(0.0, one.failing_since),
-                tuple(flag for flag in FLAGS if getattr(one, flag)),
+                one.flags(),
                 tuple(owned.get((name, datum), ())),
             )
             for name, system in self._reconciler.systems.items()
@@ -82,7 +80,7 @@ class HookRetries:
             if system is None or holding is None or system.system.exclusive:
                 continue
             if holding.phase is Phase.UNSURE and retry.phase in (Phase.TAKING, Phase.RELEASING):
-                _set_flags(holding, retry)  # they decide what the state database records
+                holding.restore_flags(retry.flags)  # they decide what the state database records
                 system.reclaim(retry.datum, retry.phase)
                 if retry.owned:
                     self._reconciler.ownership.adopted(retry.system, retry.datum, retry.owned)
@@ -91,9 +89,8 @@ class HookRetries:
         self._reconciler.declare_claims()  # peers may override an unsure one
 
     def _restore(self, system: SystemReconciler, holding: Holding, retry: Retry) -> None:
-        _set_flags(holding, retry)
-        holding.failures, holding.error = retry.failures, retry.error
-        holding.took, holding.failing_since = retry.took, retry.failing_since
+        holding.restore_flags(retry.flags)
+        holding.restore_failures(retry.failures, retry.error, retry.took, retry.failing_since)
         system.postpone(retry.datum, holding, max(0, (retry.due or 0) - self._clock.seconds()))
 
 
@@ -105,8 +102,3 @@ def resumed_late(clock: IReactorTime, reconciler: Reconciler) -> Parts:
         "no healthy node": reconciler.no_healthy_node,
         "orphaned resources": reconciler.orphaned,
     }
-
-
-def _set_flags(holding: Holding, retry: Retry) -> None:
-    for flag in FLAGS:
-        setattr(holding, flag, flag in retry.flags)

@@ -2,32 +2,22 @@
 
 from __future__ import annotations
 
-import enum
-import math
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
-
-from twisted.internet.interfaces import IDelayedCall
 
 from flip.config import System
 from flip.config.values import UNLIMITED
 from flip.journal.journal import Held, Journal
 from flip.programs.call import VERIFY_SERVICE, Hook, HookCall
 from flip.reconciler.acquisitions import Acquisition, as_json, carries_over, recorded, service_of
+from flip.reconciler.holding import Holding as Holding
+from flip.reconciler.holding import ServiceRepair as ServiceRepair
 from flip.reconciler.local_ownership import LocalOwnership
+from flip.reconciler.point_changes import ChangeEffect, PointChange, classify
 from flip.reconciler.replacements import Replacements
 from flip.wire.claims import Phase, Phases
 
 CREDIBLE = 3  # consecutive `down` failures that are not considered transient
 SYSTEMD_TIMEOUT = 30.0  # seconds for systemd to report the state of units
-
-
-class ServiceRepair(enum.Enum):
-    """What the next `alive` does to the service of a data point that is held."""
-
-    NONE = enum.auto()
-    START = enum.auto()
-    RESTART = enum.auto()  # its units are active, but it does not work
 
 
 class ResourceTable:
@@ -169,64 +159,79 @@ class ResourceTable:
 
         :param leaving: this node will acquire nothing, so added data points need no cleanup.
         """
-        made = {datum: self.present(datum) for datum in self.holdings}
-        before, down = self.system, self._down
-        replaced = self.hooks["alive"].recorded != hooks["alive"].recorded
-        alike = _commands(self.hooks) == _commands(hooks) and _lease(before) == _lease(system)
-        self.system, self.hooks, self._config = system, hooks, as_json(system.config)
-        self._down = hooks["down"].recorded or down
+        before = self.system
+        records = {datum: self._as_acquired(datum) for datum in self.holdings}
+        new_alive = self.hooks["alive"].recorded != hooks["alive"].recorded
+        same_hooks = _commands(self.hooks) == _commands(hooks) and _lease(before) == _lease(system)
+        self.system = system
+        self.hooks = hooks
+        self._config = as_json(system.config)
+        self._down = hooks["down"].recorded or self._down
         self._claims = Phases(system.data).amended(self._claims)
-        known, configured = frozenset(before.data), frozenset(system.data)
-
-        def as_made(datum: str, phase: Phase) -> Held:
-            members, config = made[datum]
-            return Held(system.name, datum, phase, down, config, members)
-
-        for datum, holding in list(self.holdings.items()):
-            stays = datum in configured
-            holding.cleaning = holding.cleaning and (stays or holding.superseded)
-            if replaced and holding.phase is Phase.TAKING:
+        for datum, record in records.items():
+            holding = self.holdings[datum]
+            change = self._compare(record, holding.outdated, same_hooks=same_hooks)
+            if not change.configured:
+                holding.unconfigure()
+            if new_alive and holding.phase is Phase.TAKING:
                 holding.reset_backoff()  # the failures were those of a different program
-            elif not alike or before.type != system.type:
+            elif not same_hooks or before.type != system.type:
                 holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
-            if holding.superseded:
-                current = stays and self._is_alike(datum, down, *made[datum])
-                if holding.outdated is None and not current:
-                    holding.outdated = as_made(datum, Phase.UNSURE)
-            elif holding.phase is None:
-                if not stays and holding.running is None:
-                    holding.stop_waiting()
-                    del self.holdings[datum]
-                elif holding.running is not None and holding.outdated is None:
-                    # This cleanup would undo the `alive` of a data point that has gained a member.
-                    members, _ = made[datum]
-                    if not stays or members != self.present(datum)[0]:
-                        holding.outdated = as_made(datum, Phase.UNSURE)
-            elif holding.outdated is not None:
-                if stays and self._is_present(holding.outdated):
-                    holding.outdated = None  # the change was reverted
-                    self._changed[datum] = holding.published
-            elif holding.phase is Phase.TAKING and not holding.started:
-                pass  # no hook has run yet
-            elif not stays or not self._is_alike(datum, down, *made[datum]):
-                holding.outdated = as_made(datum, holding.phase)
-                holding.timeout = before.time_limit
-                self._changed[datum] = holding.published
-            elif not alike:
-                old = holding.unadopted or as_made(datum, holding.phase)
-                holding.unadopted = self._unadopted(old)
-                if replaced and holding.repair is ServiceRepair.NONE:
-                    holding.repair = ServiceRepair.START
-                holding.again = holding.again or holding.begun or holding.phase is Phase.HELD
-                self._record(datum, holding.phase)
-            elif made[datum] != self.present(datum):
-                self._record(datum, holding.phase)  # so that its routes are found after a crash
+            self._apply(classify(holding, change), record, before, new_alive=new_alive)
+        known = frozenset(before.data)
         added = [datum for datum in system.data if datum not in known and not leaving]
         # In an exclusive system, added data points are released first, as at startup.
         self._suspect(added, complete=not system.exclusive)
         for datum in added:
             if self.holdings.get(datum, Holding()).phase is Phase.UNSURE:
                 self._record(datum, Phase.UNSURE)
+
+    def _as_acquired(self, datum: str) -> Held:
+        """Return the record of a holding's resource under the active configuration."""
+        phase = self.holdings[datum].phase
+        members, config = self.present(datum)
+        recorded_phase = Phase.UNSURE if phase is None else phase
+        return Held(self.system.name, datum, recorded_phase, self._down, config, members)
+
+    def _compare(self, record: Held, outdated: Held | None, *, same_hooks: bool) -> PointChange:
+        """Compare a record of the previous configuration with the active one."""
+        datum = record.datum
+        configured = datum in self.system.points
+        members, config = self.present(datum)
+        alike = configured and self._is_alike(datum, record.down, record.members, record.config)
+        return PointChange(
+            configured=configured,
+            carries_over=alike,
+            reverted=configured and outdated is not None and self._is_present(outdated),
+            same_hooks=same_hooks,
+            same_members=members == record.members,
+            same_config=config == record.config,
+        )
+
+    def _apply(
+        self, effect: ChangeEffect, record: Held, before: System, *, new_alive: bool
+    ) -> None:
+        """Apply the effect of a change to the holding whose previous settings `record` has."""
+        datum = record.datum
+        holding = self.holdings[datum]
+        match effect:
+            case ChangeEffect.DISCARD:
+                holding.stop_waiting()
+                del self.holdings[datum]
+            case ChangeEffect.OUTDATE_CLEANUP:
+                holding.outdate_cleanup(record)
+            case ChangeEffect.OUTDATE_CLAIM:
+                holding.outdate_claim(record, before.time_limit)
+                self._changed[datum] = holding.published
+            case ChangeEffect.REINSTATE:
+                holding.reinstate()
+                self._changed[datum] = holding.published
+            case ChangeEffect.CHANGE_HOOKS:
+                unadopted = self._unadopted(holding.unadopted or record)
+                holding.change_hooks(unadopted, new_alive=new_alive)
+                self._record(datum, record.phase)
+            case ChangeEffect.RECORD:
+                self._record(datum, record.phase)
 
     def _unadopted(self, held: Held) -> Held | None:
         """Return a hook's record if the provider has replaced that hook, and cannot undo it."""
@@ -251,24 +256,7 @@ class ResourceTable:
     def claim(self, datum: str, holding: Holding, phase: Phase) -> None:
         """Create a claim or change its phase, and reset its failure count."""
         self.holdings[datum] = holding
-        if holding.phase in (None, Phase.UNSURE) and (holding.vague or not holding.recorded):
-            holding.fresh = True  # no evidence that it was ever live here
-        # The resource of an existing claim may be live, so only a new claim can be withdrawn
-        # without running `down`.
-        holding.started, holding.begun = holding.phase is not None, False
-        unsure = holding.recorded and holding.phase is Phase.UNSURE
-        holding.kept = unsure and phase is Phase.TAKING
-        holding.phase, holding.failures, holding.error, holding.adopted = phase, 0, None, False
-        holding.inherited = holding.superseded = False
-        holding.repair, holding.misses = ServiceRepair.NONE, 0
-        holding.lost, holding.relapse = False, None
-        if phase is Phase.RELEASING and not self.system.exclusive:
-            holding.outdated = holding.outdated or holding.unadopted
-        if phase is Phase.TAKING:
-            holding.recorded = True
-        else:
-            holding.again = False
-        holding.stop_waiting()
+        holding.claim(phase, exclusive=self.system.exclusive)
         self._record(datum, phase)
         if phase is Phase.UNSURE:
             self._ownership.lost(self.system.name, datum, self._members(datum))
@@ -288,18 +276,16 @@ class ResourceTable:
 
     def hold(self, datum: str) -> None:
         """Mark a data point as held after `alive` succeeded."""
-        holding = self.holdings[datum]
-        holding.phase, holding.fresh, holding.vague = Phase.HELD, False, False
+        self.holdings[datum].hold()
         self._record(datum, Phase.HELD)
         self.announced(datum)
 
     def announced(self, datum: str) -> None:
         """Record that `alive` succeeded for a data point that is held."""
         holding = self.holdings[datum]
-        holding.unadopted, holding.repair = None, ServiceRepair.NONE
-        if holding.adopted:
-            holding.adopted = False
-        else:
+        adopted = holding.adopted
+        holding.announced()
+        if not adopted:
             self._ownership.acquired(self.system.name, datum, self._members(datum))
 
     def _members(self, datum: str) -> tuple[str, ...]:
@@ -414,91 +400,3 @@ def _commands(hooks: Mapping[str, Hook]) -> dict[str, tuple[str, ...]]:
 def _lease(system: System) -> int:
     """Return the kernel lifetime of a system's addresses; 0 if unlimited or not applicable."""
     return system.addressing.kernel_lease if system.addressing is not None else 0
-
-
-@dataclass(slots=True)
-class Holding:
-    """The local state of one data point.
-
-    :ivar phase: the phase of the claim, or None without a claim.
-    :ivar started: a hook was started under this claim, or the resource may predate the claim.
-    :ivar begun: `alive` was started under this claim.
-    :ivar taken: when the claim entered the taking phase; None if it has not in this run.
-    :ivar again: `alive` must run again although the data point is held (R6).
-    :ivar recorded: the journal has or had a claim on it that was more than unsure.
-    :ivar outdated: the journal record, if the resource was acquired with a different hook
-        configuration than the active one.
-    :ivar unadopted: the record of the hook that acquired it, until the provider has taken it over.
-    :ivar timeout: the `hook_timeout` of that configuration, which its release may still need.
-    :ivar kept: a previous run held the resource, and this run is keeping it.
-    :ivar fresh: as far as this node knows, the resource was never live here.
-    :ivar vague: the journal recorded it as being acquired, so it may or may not have been live.
-    :ivar cleaning: it is unclaimed, but `down` must run once as a cleanup (R4).
-    :ivar running: the event of the hook that is running, if any.
-    :ivar began: when the running or last hook started.
-    :ivar took: the seconds that the last failed hook ran.
-    :ivar failing_since: when the first of the consecutively failed hooks started.
-    :ivar missing: `verify` found the resource gone, and no hook has succeeded since.
-    :ivar overtaken: the situation may have changed since that hook started.
-    :ivar failures: the number of consecutive `alive` or `down` failures.
-    :ivar error: the error of the last hook under this claim, or None if it succeeded.
-    :ivar retry: the timer before which no hook starts. It is a plain delayed call, because every
-        decision reads it, and there may be thousands.
-    :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
-        maintains a resource that was adopted in a graceful restart.
-    :ivar inherited: the data point has been held ever since the previous run's graceful restart.
-    :ivar superseded: its claim gave way to a peer's, although the resource may still be active.
-    :ivar repair: what its units, or its hooks beside the provider, need.
-    :ivar misses: the number of consecutive failures of a `verify` check.
-    :ivar lost: its program or service was missing at the last verification.
-    :ivar relapse: why it was missing again at the last one, although `alive` had run in between.
-    """
-
-    phase: Phase | None = None
-    started: bool = False
-    begun: bool = False
-    taken: float | None = None
-    again: bool = False
-    recorded: bool = False
-    outdated: Held | None = None
-    kept: bool = False
-    fresh: bool = False
-    vague: bool = False
-    cleaning: bool = False
-    running: str | None = None
-    overtaken: bool = False
-    failures: int = 0
-    error: str | None = None
-    retry: IDelayedCall | None = None
-    adopted: bool = False
-    began: float = -math.inf
-    took: float = 0.0
-    failing_since: float = -math.inf
-    missing: bool = False
-    timeout: float = 0.0
-    inherited: bool = False
-    superseded: bool = False
-    unadopted: Held | None = None
-    repair: ServiceRepair = ServiceRepair.NONE
-    misses: int = 0
-    lost: bool = False
-    relapse: str | None = None
-
-    @property
-    def published(self) -> Phase | None:
-        """The phase that peers see, who wait for the release of an outdated acquisition."""
-        doomed = self.phase is Phase.TAKING and self.outdated is not None
-        return Phase.RELEASING if doomed else self.phase
-
-    def reset_backoff(self) -> bool:
-        """Clear the failure count, so that a retry is due now; return whether a hook had failed."""
-        failed, self.failures = self.failures > 0, 0
-        if failed:
-            self.stop_waiting()
-        return failed
-
-    def stop_waiting(self) -> None:
-        """Cancel the retry timer, if any."""
-        if self.retry is not None:
-            self.retry.cancel()
-            self.retry = None

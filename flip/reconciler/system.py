@@ -251,7 +251,7 @@ class SystemReconciler:
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is not None and (holding.phase is Phase.HELD or holding.running == "alive"):
-                holding.again = True
+                holding.announce_again()
                 self.mark((datum,))
 
     def crashed(self, datum: str, reason: str) -> None:
@@ -266,9 +266,7 @@ class SystemReconciler:
         for datum, holding in self.holdings.items():
             if paused and holding.phase is Phase.HELD:
                 self._verifier.end(datum)
-                holding.misses = 0
-                if holding.missing:  # a later verification decides whether that is still needed
-                    holding.repair = ServiceRepair.NONE
+                holding.pause()
         self.mark_all()
 
     async def halted(self) -> bool:
@@ -354,7 +352,7 @@ class SystemReconciler:
             self.mark((datum,))
             return
         # Hooks of one data point never overlap, so keep the holding until this one finishes.
-        holding.phase, holding.outdated = None, None
+        holding.force_release()
         self._resource_table.forget(datum)
         self.dropped.append(datum)
 
@@ -399,7 +397,7 @@ class SystemReconciler:
             elif holding.running == CHECK:
                 self._interrupt(datum, holding, now)
             else:
-                holding.overtaken = True  # the data point is marked again when the hook finishes
+                holding.overtake()  # the data point is marked again when the hook finishes
                 starting = self._attempts.starts_units(datum)
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
@@ -418,11 +416,12 @@ class SystemReconciler:
         step, runnable = now.step(datum, holding), now.equipped or holding.outdated is not None
         table = self._resource_table
         if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):
-            step, holding.cleaning = Step.WITHDRAW, True
+            step = Step.WITHDRAW
+            holding.defer_cleanup()
         if step in CLAIMING:
             if holding.phase is not Phase.TAKING:
                 table.claim(datum, holding, Phase.TAKING)
-                holding.taken = self._clock.seconds()
+                holding.date_claim(self._clock.seconds())
             if step is Step.ASK:
                 self._ask(datum)
             if step is Step.TAKE and holding.retry is None:
@@ -593,10 +592,10 @@ class SystemReconciler:
 
     def postpone(self, datum: str, holding: Holding, seconds: float) -> None:
         """Start no hook for a data point for `seconds`, and then decide again."""
-        holding.retry = self._clock.callLater(seconds, self._resume, datum, holding)
+        holding.wait(self._clock.callLater(seconds, self._resume, datum, holding))
 
     def _resume(self, datum: str, holding: Holding) -> None:
-        holding.retry = None
+        holding.waited()
         self.mark((datum,))
 
 

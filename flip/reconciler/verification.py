@@ -24,6 +24,7 @@ from flip.membership.repeat import repeating
 from flip.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.programs.runner import Provider, Runner
 from flip.reconciler.attempts import AttemptResult, attempt
+from flip.reconciler.holding import CHECK as CHECK
 from flip.reconciler.hook_queue import (
     STUCK,
     HookPriority,
@@ -38,7 +39,6 @@ from flip.reconciler.starts import Starts
 from flip.unit_names import BETWEEN_RUNS
 from flip.wire.claims import Phase
 
-CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
 CONCURRENCY = 2  # concurrent verifications per system, in addition to its other hooks
 PROVIDED = 50  # the same for a built-in provider, where each costs less than a reconciliation pass
 
@@ -118,7 +118,7 @@ class Verification:
         table = self._resource_table
         if self._in_bulk or not self._verifies:
             for holding in table.holdings.values():
-                holding.lost, holding.relapse = False, None
+                holding.forget_loss()
         if not self._verifies or self._loop.interval != table.system.check_interval:
             self._loop.stop()
         if not self._loop.running:
@@ -168,8 +168,8 @@ class Verification:
         if self._resource_table.paused or holding.missing:
             return
         self.end(datum)
-        holding.repair = ServiceRepair.START
-        holding.again = holding.missing = True
+        holding.need_repair(ServiceRepair.START)
+        holding.found_missing()
         self._report_missing(datum, reason, holding.repair)
         self._quarantine.lost(datum)
         self._due.mark((datum,))
@@ -186,7 +186,7 @@ class Verification:
 
     async def keep(self, datum: str, holding: Holding) -> AttemptResult:
         """Adopt a resource from a previous run if verification finds it present."""
-        holding.kept = False
+        holding.try_keeping()
         if not await self._verify(datum, holding):
             return AttemptResult.UNDECIDED
         name = self._resource_table.system.name
@@ -246,7 +246,7 @@ class Verification:
     async def _check(self, datum: str, holding: Holding) -> None:
         """Verify a held data point, and schedule `alive` if it is missing."""
         if await self._verify(datum, holding) is False:
-            holding.again = holding.missing = True
+            holding.found_missing()
             self._quarantine.lost(datum, self._failing_for(datum, holding))
 
     def _failing_for(self, datum: str, holding: Holding) -> float:
@@ -263,15 +263,15 @@ class Verification:
         if outcome is None:
             return None
         if outcome is True:
-            holding.lost, holding.relapse = False, None
+            holding.forget_loss()
             return True
         call, repair, failure = outcome
         unanswered = repair is ServiceRepair.START and failure.killed  # see `units.check`
         if unanswered or _is_between_runs(call, failure) or self._tolerates(holding, repair):
             return None
-        holding.repair = repair
+        holding.need_repair(repair)
         if not call.hook.provided:  # the provider knows whether it has restored a VIP
-            holding.lost, holding.relapse = True, failure.details if holding.lost else None
+            holding.lose(failure.details)
         self._report_missing(datum, failure.details, repair)
         return False
 
@@ -284,7 +284,7 @@ class Verification:
 
         :param early: verify only the service, and not the provider's VIPs.
         """
-        holding.running = CHECK
+        holding.start_check()
         began = self._clock.seconds()
         table = self._resource_table
         system = table.system
@@ -305,12 +305,12 @@ class Verification:
             failure = result if isinstance(result, HookFailed) else None
             if remaining and _is_between_runs(call, failure):
                 failure = None  # `verify` decides
-        holding.running = None
+        holding.end_check()
         self._due.mark((datum,))
         if failure is None and remaining:
             return None
         if failure is None:
-            holding.misses = 0
+            holding.forget_misses()
             self.starts.passed(datum, began)
             return True
         if cut_short:
@@ -330,8 +330,10 @@ class Verification:
     def _tolerates(self, holding: Holding, repair: ServiceRepair) -> bool:
         """Count a failure of a `verify` check; return whether it has failed too few times yet."""
         check = self._resource_table.system.verify_check
-        counted = check is not None and repair is ServiceRepair.RESTART
-        holding.misses = (holding.misses + 1) % check.fall if check and counted else 0
+        if check is not None and repair is ServiceRepair.RESTART:
+            holding.count_miss(check.fall)
+        else:
+            holding.forget_misses()
         return holding.misses > 0
 
     def _report_missing(self, datum: str, reason: str, repair: ServiceRepair) -> None:
