@@ -168,6 +168,16 @@ class Beliefs:
         """Return the peers that may still hold a data point from before it became exclusive."""
         return self._parts.reconciler.former_holders.awaited(*point)
 
+    def points_with_state(self) -> list[Point]:
+        """Return the data points for which the node has a `holding`."""
+        systems = self._parts.reconciler.systems
+        return [(name, datum) for name, system in systems.items() for datum in system.holdings]
+
+    def holding(self, point: Point) -> Holding | None:
+        """Return the node's local state of a data point, if it has any."""
+        system = self._parts.reconciler.systems.get(point[0])
+        return None if system is None else system.holdings.get(point[1])
+
     # Its own resources. The next three methods require a data point whose hook is starting.
 
     def _holding(self, point: Point) -> Holding:

@@ -27,6 +27,7 @@ from flip.simulation.invariants.eligibility import (
 )
 from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.fencing import Fenced
+from flip.simulation.invariants.holdings import LegalHoldings
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
 from flip.simulation.invariants.roles import FollowsPrimary
@@ -83,5 +84,6 @@ class Invariants:
             FailbackRespected(world, truth),
             HealthyOwnerKept(world, truth),
             FollowsPrimary(world, truth),
+            LegalHoldings(world, truth),
         ):
             world.observe(observer)
