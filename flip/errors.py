@@ -100,6 +100,7 @@ class HookFailed(FlipError):
     :ivar killed: whether the hook was killed, so that its progress is unknown.
     :ivar refused: whether flip withheld the hook, so that the failure says nothing about it.
     :ivar exit_status: that of a program that has exited by itself, if it is known.
+    :ivar after_service: whether only the VIPs have failed, after their service had started.
     """
 
     def __init__(
@@ -110,8 +111,10 @@ class HookFailed(FlipError):
         killed: bool = True,
         refused: bool = False,
         exit_status: int | None = None,
+        after_service: bool = False,
     ) -> None:
         super().__init__(details)
+        self.after_service = after_service
         self.clean = clean
         self.killed = killed and not clean
         self.refused = refused

@@ -146,9 +146,8 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     for alarm in node.alarms.active():
         if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
             yield f"a successful retry ({alarm.message})"
-    prefixes = tuple(f"{name}: " for name in names)
     for programs in (node.state_hooks, *node.notifiers):
-        yield from (call for call in programs.pending if call.startswith(prefixes))
+        yield from programs.pending_in(names)
     verdict = availability(node).verdict.data
     for name in names:
         if name not in verdict:

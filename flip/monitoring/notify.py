@@ -8,7 +8,7 @@ of a different program.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -92,6 +92,10 @@ class Notifier(Service):
     def pending(self) -> list[str]:
         """Descriptions of the running and queued calls."""
         return self._queue.pending
+
+    def pending_in(self, systems: Collection[str]) -> list[str]:
+        """Return no calls, because these programs only report events."""
+        return []
 
     def startService(self) -> None:
         """Start delivering events, beginning with the first one of this run."""

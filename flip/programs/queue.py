@@ -10,7 +10,7 @@ slow program never delays one of a different kind. All queues follow the same ru
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Generic, Protocol, TypeVar
 
@@ -94,6 +94,9 @@ class ProgramControl(Protocol):
     @property
     def pending(self) -> list[str]:
         """Descriptions of the running and queued calls."""
+
+    def pending_in(self, systems: Collection[str]) -> list[str]:
+        """Return those of `pending` that act on the resources of these systems."""
 
     def retry(self, system: str | None = None) -> bool:
         """Handle ``flip retry`` for one system or for all; return whether anything had failed."""
@@ -193,11 +196,19 @@ class ProgramQueue(Generic[T]):
     @property
     def pending(self) -> list[str]:
         """Descriptions of the running jobs, and then of the waiting ones."""
+        return [self._kind.describe(jobs) for jobs in self._pending_batches()]
+
+    def pending_about(self, subjects: Collection[str]) -> list[str]:
+        """Return those of `pending` whose jobs have one of these subjects."""
+        batches = self._pending_batches()
+        return [self._kind.describe(jobs) for jobs in batches if jobs[0].subject in subjects]
+
+    def _pending_batches(self) -> list[Sequence[Job[T]]]:
         alike: dict[tuple[Hashable, str | None], list[Job[T]]] = {}
         for job in self._waiting:
             alike.setdefault((job.lane, job.state), []).append(job)
         running = (run.jobs for run in self._runs.values())
-        return [self._kind.describe(jobs) for jobs in (*running, *alike.values())]
+        return [*running, *alike.values()]
 
     def awaits(self, topic: Hashable) -> bool:
         """Return whether a job on a topic has yet to start."""

@@ -32,5 +32,10 @@ async def _in_turn(first: tuple[Run, HookCall], second: tuple[Run, HookCall]) ->
     try:
         later = await second[0](second[1])
     except HookFailed as error:  # not clean, because the first step has had its effect
-        raise HookFailed(error.details, killed=error.killed, refused=error.refused) from None
+        raise HookFailed(
+            error.details,
+            killed=error.killed,
+            refused=error.refused,
+            after_service=second[1].hook.provided,
+        ) from None
     return HookResult(earlier.duration + later.duration)

@@ -359,7 +359,7 @@ class Attempts:
         if self._stopped:
             return AttemptResult.UNDECIDED
         holding.alive_failed(untouched, killed=error.killed, clean=error.clean)
-        if call.hook.provided and error.details.startswith(f"{call.hook.name}: "):
+        if error.after_service:
             holding.service_started()
         if self._is_obsolete(call):
             holding.reset_backoff()

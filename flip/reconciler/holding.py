@@ -116,6 +116,13 @@ class Holding:
         doomed = self.phase is Phase.TAKING and self.outdated is not None
         return Phase.RELEASING if doomed else self.phase
 
+    @property
+    def failed_event(self) -> str | None:
+        """The event of the hook that `error` describes; each phase has only one."""
+        if self.error is None:
+            return None
+        return "alive" if self.phase in (Phase.TAKING, Phase.HELD) else "down"
+
     # The claim
 
     def claim(self, phase: Phase, *, exclusive: bool) -> None:

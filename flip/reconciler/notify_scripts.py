@@ -6,7 +6,7 @@ reconciler never waits for them.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
@@ -174,6 +174,10 @@ class NotifyScriptRunner:
     def pending(self) -> list[str]:
         """Descriptions of the running and queued transitions."""
         return self._queue.pending
+
+    def pending_in(self, systems: Collection[str]) -> list[str]:
+        """Return those of `pending` that belong to these systems."""
+        return self._queue.pending_about(systems)
 
     @property
     def reported(self) -> dict[str, str]:

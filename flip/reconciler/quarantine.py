@@ -78,7 +78,10 @@ _log = Logger()
 
 
 class QuarantineMemory(Memory, frozen=True):
-    """The attributes of `Quarantine` that have these names."""
+    """The attributes of `Quarantine` that have these names.
+
+    :ivar vanished: None in the ticket of a release that did not have this field.
+    """
 
     lasting = True
     state: QuarantineState = QuarantineState()
@@ -86,6 +89,17 @@ class QuarantineMemory(Memory, frozen=True):
     given_up: dict[str, str] = field(default_factory=dict)
     losses: dict[str, tuple[int, float]] = field(default_factory=dict)
     tolerated: float = 0.0
+    vanished: tuple[str, ...] | None = None
+
+
+def _vanished(memory: QuarantineMemory) -> set[str]:
+    """Return the data points that were given up for their losses.
+
+    An earlier release says so only in its errors, whose wording can no longer change.
+    """
+    if memory.vanished is not None:
+        return set(memory.vanished)
+    return {datum for datum, error in memory.given_up.items() if not error.startswith("alive: ")}
 
 
 class QuarantineHistory(NamedTuple):
@@ -112,6 +126,7 @@ class Quarantine:
     ) -> None:
         self.state = QuarantineState()
         self.given_up: dict[str, str] = {}
+        self._vanished: set[str] = set()  # whose latest entry in `given_up` is for their losses
         self._resource_table = resource_table
         self._clock = clock
         self._eligibility = eligibility
@@ -166,13 +181,17 @@ class Quarantine:
         points = self._system.points
         losses = {datum: loss for datum, loss in self._losses.items() if datum in points}
         given_up = dict(self.given_up)
-        return QuarantineMemory(self.state, self._version, given_up, losses, self._tolerated)
+        vanished = tuple(sorted(self._vanished & given_up.keys()))
+        return QuarantineMemory(
+            self.state, self._version, given_up, losses, self._tolerated, vanished
+        )
 
     def resume(self, memory: QuarantineMemory) -> None:
         """Continue the previous run's state, under the present configuration."""
         self.state = step(memory.state, QuarantineEvent.RESTARTED, self._clock.seconds())
         self._version, self._tolerated, self._resumed = memory.version, memory.tolerated, True
         self.given_up, self._losses = dict(memory.given_up), dict(memory.losses)
+        self._vanished = _vanished(memory)
         if isinstance(self.state.stage, Quarantined):
             self._eligibility.add(self.state.stage.cause, (self._name,))
         self.switch()
@@ -239,7 +258,12 @@ class Quarantine:
         """Enter quarantine after too many `alive` failures, if a peer can take over."""
         if self._can_yield():
             self.given_up[datum] = error
+            self._vanished.discard(datum)
             self._feed(GaveUp(ExclusionCause.ALIVE_FAILED, datum, self._holds_any()))
+
+    def start_failed(self, datum: str) -> bool:
+        """Return whether this node gave up on a data point because `alive` failed."""
+        return datum in self.given_up and datum not in self._vanished
 
     def lost(self, datum: str, failing_for: float = 0.0) -> None:
         """Record that a held resource disappeared and is being restored.
@@ -260,6 +284,7 @@ class Quarantine:
         if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
             verb = "stopped working" if self._system.units else "disappeared"
             self.given_up[datum] = f"{verb} {times} times"
+            self._vanished.add(datum)
             vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
             self._feed(vanishing, f"{datum} {self.given_up[datum]}")
 

@@ -7,7 +7,7 @@ reconciler never waits for these programs.
 from __future__ import annotations
 
 import json
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -82,6 +82,10 @@ class StateHooks:
     def pending(self) -> list[str]:
         """Descriptions of the running and queued calls."""
         return self._queue.pending
+
+    def pending_in(self, systems: Collection[str]) -> list[str]:
+        """Return those of `pending` that belong to these systems."""
+        return self._queue.pending_about(systems)
 
     def memory(self) -> StateHooksMemory:
         """Return the current state."""

@@ -195,6 +195,14 @@ class SystemReconciler:
         """Return the last error of each data point that is being retried or was given up."""
         return self.quarantine.given_up | self._resource_table.errors()
 
+    def failing_starts(self) -> list[str]:
+        """Return those of `failures` whose error is that of `alive`."""
+        failed = {datum: self.quarantine.start_failed(datum) for datum in self.quarantine.given_up}
+        for datum, holding in self.holdings.items():
+            if holding.error is not None:
+                failed[datum] = holding.failed_event == "alive"
+        return [datum for datum, in_alive in failed.items() if in_alive]
+
     def remember(self, recorded: Sequence[Held], *, complete: bool, adopt: bool = False) -> None:
         """Claim what a previous run may have left (R4, R9), and start verification."""
         complete &= not self.system.exclusive or (adopt and not recorded)  # else it releases first

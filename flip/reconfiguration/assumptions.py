@@ -119,7 +119,7 @@ def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable
         if not data:
             continue
         obstacles.append(Impediment(reason, data, fails=True))
-        if "a route's" in reason:
+        if "a route's" in reason:  # the fixed wording of releases that send no forecast
             obstacles[-1] = Impediment(reason, data, fails=False)
         elif system.provider is not None or not name:
             outlook = structs.replace(outlook, state=EligibilityState.UNFIT, reason=reason)

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
-from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import changes, obstacles, own_obstacles
 from flip.config.values import ManualFailback
@@ -298,7 +297,7 @@ class ConfigCommands:
             and now.old_key in wanted.keys
         ):
             warnings.append("key: this is the previous key, so the last rotation is undone")
-        described = _settings(before, after, wanted) + _servers(now, wanted)
+        described = changes(before, after, wanted.leaving) + _servers(now, wanted)
         answer: Answer = {"changes": described, "doubts": warnings, "refusals": refusals}
         answer["moves"] = [one._asdict() for one in prediction.moves]
         answer["releases"] = [one._asdict() for one in prediction.releases]
@@ -439,12 +438,6 @@ def _departed(revision: Revision) -> Revision:
 def _completed(revision: Revision) -> Revision:
     """Return a revision as it will be once all servers have joined or left."""
     return replace(revision, members=dict.fromkeys(revision.wanted, ""), leaving={})
-
-
-def _settings(before: Config, after: Config, wanted: Revision) -> list[str]:
-    """List the changes, except for those of leaving servers, which `_servers` describes."""
-    leaving = tuple(f"servers.{id}." for id in wanted.leaving)
-    return [change for change in changes(before, after) if not change.startswith(leaving)]
 
 
 def _servers(now: Revision, wanted: Revision) -> list[str]:

@@ -208,8 +208,7 @@ def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str
             return carries_over(acquisition(before, datum), acquisition(after, datum))
         return {*known.get(datum, before.points[datum].members)} <= {*after.points[datum].members}
 
-    failing = [one for one, error in reconciler.failures().items() if error.startswith("alive")]
-    return [*filter(recurs, failing or sorted(known))]
+    return [*filter(recurs, reconciler.failing_starts() or sorted(known))]
 
 
 class _Forecaster:
@@ -402,7 +401,7 @@ class _Forecaster:
     def _is_stuck(self, name: str) -> bool:
         """Return whether `down` is failing for a resource that may be active."""
         holdings = self._reconciler.systems[name].holdings.values()
-        failing = any(one.recorded and (one.error or "").startswith("down") for one in holdings)
+        failing = any(holding.recorded and holding.failed_event == "down" for holding in holdings)
         return failing or name in self._found.unreleasable
 
     def _dormant(self, name: str) -> Iterator[str]:

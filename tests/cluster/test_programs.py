@@ -423,6 +423,20 @@ class OrderTests(ProgramTestCase):
         assert_that(waiting, equal_to([f"{id} hook {X}:" for id in NODES]))
 
 
+class PendingTests(ProgramTestCase):
+    def test_calls_are_found_by_their_system_whatever_their_description(self):
+        self.cluster.duration = lambda call: 20
+        ask(self.world, OWNER, "drain")
+        self.world.run(2)
+        parts = self.world[OWNER].running_node.parts
+        everything = (parts.state_hooks, *parts.notifiers)
+        for programs in everything:
+            self.patch(programs, "describe", lambda jobs: f"calls of {jobs[0].subject}")
+        found = [programs.pending_in(["db", "notify"]) for programs in everything]
+        assert_that({call for calls in found for call in calls}, equal_to({"calls of db"}))
+        assert_that(sum(map(bool, found)), equal_to(2))
+
+
 class StopTests(ProgramTestCase):
     def stop(self, programs):
         stopped, began = Deferred.fromCoroutine(programs.stop()), self.world.now

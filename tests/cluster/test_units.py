@@ -4,10 +4,13 @@ import copy
 from functools import partial
 from itertools import product
 
-from hamcrest import assert_that, contains_string, equal_to, is_in
+from hamcrest import assert_that, contains_string, equal_to, greater_than, is_in
+from twisted.internet.defer import fail
 
+from flip.addresses import on_demand
 from flip.errors import HookFailed
 from flip.monitoring.status import status
+from flip.programs import services
 from flip.simulation import hooks
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
@@ -145,6 +148,24 @@ class OrderTests(ServiceCase):
         self.running(**UNITS)
         self.fault("vanish n0")
         self.expect_steps(3, "n0 -VIP", "n0 +VIP")
+
+    def test_repair_is_not_repeated_if_only_the_vip_has_failed(self):
+        """The provider's error may have any wording."""
+        self.running(**HOOKS, alive_attempts=100)
+        started = []
+
+        def run_with_service(call, run_program, run_provider):
+            def start(call):
+                started.append(call.event)
+                return run_program(call)
+
+            return services.run_with_service(call, start, lambda _: fail(HookFailed("no")))
+
+        self.patch(on_demand, "run_with_service", run_with_service)
+        self.world["n0"].node.parts.reconciler.systems["ip"].crashed(VIP, "crashed")
+        self.world.run(2)
+        assert_that(self.world["n0"].beliefs.holding(POINT).failures, greater_than(1))
+        assert_that(started, equal_to(["alive"]))
 
 
 class TimingTests(ServiceCase):

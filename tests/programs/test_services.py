@@ -42,6 +42,15 @@ class OrderTests(SynchronousTestCase):
         error = self.failureResultOf(self.run_call("alive", "address"), HookFailed).value
         assert_that(error, has_properties(clean=False))
 
+    def test_only_a_failure_of_the_vips_says_that_the_service_has_started(self):
+        for event, failing, started in (
+            ("alive", "address", True),
+            ("alive", "/bin/db", False),
+            ("down", "/bin/db", False),
+        ):
+            error = self.failureResultOf(self.run_call(event, failing), HookFailed).value
+            assert_that(error, has_properties(after_service=started))
+
 
 class RecordTests(SynchronousTestCase):
     def test_record_has_the_service_and_its_arguments(self):

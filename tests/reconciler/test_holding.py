@@ -96,6 +96,18 @@ class CombinationTests(SynchronousTestCase):
             self.assertEqual(len(broken_rules(holding)), 1, holding)
 
 
+class FailedEventTests(SynchronousTestCase):
+    def test_event_follows_from_the_phase_and_not_from_the_error(self):
+        for holding, event in (
+            (TAKING, "alive"),
+            (HELD, "alive"),
+            (RELEASING, "down"),
+            (SUPERSEDED, "down"),
+        ):
+            self.assertIsNone(holding.failed_event)
+            self.assertEqual(replace(holding, error="reworded").failed_event, event)
+
+
 class ChangeTests(SynchronousTestCase):
     def test_effect_of_a_change(self):
         removed = PointChange(configured=False, carries_over=False)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import msgspec
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key
 from twisted.internet.defer import Deferred, fail, succeed
 
 from flip.errors import HookFailed
 from flip.journal.journal import Held, QuarantineRecord
 from flip.programs.hooks import Hook
-from flip.reconciler.quarantine import CALM, LOSSES
+from flip.reconciler.quarantine import CALM, LOSSES, QuarantineMemory
 from flip.reconciler.quarantine_states import PROVEN
 from flip.wire.claims import Phase
 from tests.reconciler.case import DELAY, ReconcilerTestCase
@@ -65,6 +66,20 @@ class QuarantineTests(ReconcilerTestCase):
         self.wait()
         assert_that([self.eligible(), alarm != ""], equal_to([True, True]))
         assert_that(self.reconciler.systems["ip"].quarantine.alarm, equal_to(""))
+
+    def test_failed_start_is_known_whatever_its_error_says(self) -> None:
+        self.give_up()
+        system = self.reconciler.systems["ip"]
+        system.quarantine.given_up["a"] = "reworded"
+        system.quarantine.resume(system.quarantine.memory())
+        assert_that(system.failing_starts(), equal_to(["a"]))
+
+    def test_ticket_of_an_earlier_release_tells_failed_starts_from_losses(self) -> None:
+        self.act()
+        system = self.reconciler.systems["ip"]
+        ticket = b'{"given_up": {"a": "alive: exit status 1", "b": "disappeared 3 times"}}'
+        system.quarantine.resume(msgspec.json.decode(ticket, type=QuarantineMemory))
+        assert_that(system.failing_starts(), equal_to(["a"]))
 
     def test_quarantine_ends_if_no_peer_serves_the_resource(self) -> None:
         self.give_up()
@@ -237,6 +252,17 @@ class LossTests(ReconcilerTestCase):
             self.lose(times, pause)
             found = bool(self.membership.own.record.ineligible)
             assert_that((times, pause, found), equal_to((times, pause, yields)))
+
+    def test_losses_are_no_failed_start_even_after_a_restart(self) -> None:
+        self.hold_own()
+        self.lose(LOSSES, 3)
+        quarantine = self.reconciler.systems["ip"].quarantine
+        (datum,) = quarantine.given_up
+        quarantine.given_up[datum] = "alive: reworded"
+        quarantine.resume(quarantine.memory())
+        assert_that(quarantine.start_failed(datum), equal_to(False))
+        quarantine.gave_up(datum, "failed")
+        assert_that(quarantine.start_failed(datum), equal_to(True))
 
     def test_only_eligible_node_is_not_quarantined(self) -> None:
         self.hold_own()

@@ -82,13 +82,16 @@ def counts_otherwise(before: Config, after: Config) -> bool:
     return old != new
 
 
-def changes(before: Config, after: Config) -> list[str]:
-    """Describe the changes from `before` to `after` by setting path, without the values."""
+def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> list[str]:
+    """Describe the changes from `before` to `after` by setting path, without the values.
+
+    :param leaving: the servers whose own settings are left out.
+    """
     skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
     found = _settings((), before, after, skipped)
     found += _name_changes("servers", before.servers, after.servers)
     for id, server in before.servers.items():
-        if id in after.servers:
+        if id in after.servers and id not in leaving:
             found += _settings(("servers", id), server, after.servers[id], {"id"})
     found += _name_changes("cluster.system", before.systems, after.systems)
     for name in sorted(before.systems.keys() & after.systems.keys()):
