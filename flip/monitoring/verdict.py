@@ -22,7 +22,7 @@ from flip.membership.quorum import can_vote_down, has_quorum
 from flip.monitoring.status_types import DataStatus
 from flip.plurals import portion
 from flip.reconciler.candidates import Candidates, candidates, replicates
-from flip.reconciler.config_ranks import rank
+from flip.reconciler.config_ranks import outdated_among
 from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
@@ -384,10 +384,8 @@ class _Cluster:
             for peer in host.impairments.indirect & self.running.keys():
                 self._cut.setdefault(id, set()).add(peer)
                 self._cut.setdefault(peer, set()).add(id)
-        # Only the nodes with the highest configuration acquire anything (R7).
-        ranks = {id: rank(host.record) for id, host in self.running.items() if host.record}
-        highest = max(ranks.values(), default=None)
-        self._outdated = {id for id, one in ranks.items() if one != highest and not activating}
+        records = {id: host.record for id, host in self.running.items() if host.record}
+        self._outdated = set() if activating else outdated_among(records)
         self._confirmed = sum(host.confirmed for host in hosts.values())
         self._quorate = {id for id in self.running if self._has_quorum(id)}
 

@@ -13,8 +13,10 @@ from flip.log import Logger, few
 from flip.process.memories import Memory
 from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.mismatch import ROLLOUT as ROLLOUT
+from flip.reconciler.mismatch import VACANCY as VACANCY
+from flip.reconciler.mismatch import MismatchWatch
 from flip.reconciler.system import SystemReconciler
-from flip.timers import Timers
 from flip.wire.eligibility import EligibilityState
 
 CONSEQUENCES = {
@@ -22,9 +24,6 @@ CONSEQUENCES = {
     PlacementMode.DIVIDE: "all of them remain candidates",
     PlacementMode.RELEASE: "all resources are released",
 }
-
-ROLLOUT = 10.0  # seconds allowed for a revision to become active on all nodes
-VACANCY = 2.0  # seconds of that time for which a data point may be unserved, unless it is new
 
 _log = Logger()
 
@@ -48,16 +47,11 @@ class NoHealthyNodeMemory(Memory, frozen=True):
 
 
 class ConfigMismatchAlarm:
-    """An alarm that is raised while a present peer runs a different configuration.
+    """An alarm that is raised while a configuration mismatch persists; it decides nothing.
 
-    Nodes activate a revision at slightly different times, so the alarm waits for `ROLLOUT`, and no
-    node stands in for a peer until then. An outage ends that wait, because it would otherwise last
-    for the rest of it.
-
-    :param raised: called when the alarm is raised, which changes `ConfigRanks.behind`.
+    :param watch: the watch whose findings it reports. Without it, the alarm makes its own from
+        `clock` and `raised`, and `switch`, `update` and `stop` drive that.
     :ivar alarm: the alarm message; empty while all nodes run the same configuration.
-    :ivar since: when the configurations last converged, or when this node activated its own if that
-        was later; infinite during a mismatch.
     """
 
     def __init__(
@@ -67,105 +61,59 @@ class ConfigMismatchAlarm:
         cluster_view: ClusterView,
         journal: Journal,
         raised: Callable[[], None] = lambda: None,
+        *,
+        watch: MismatchWatch | None = None,
     ) -> None:
         self.alarm = ""
-        self._raised = raised
-        self.since = clock.seconds()
-        self._digest = config.digest
-        self._committed = config.revision > 0
-        self._grace_begun = False  # a mismatch gets one grace period, for a revision's rollout
-        self._holders: set[tuple[str, str]] = set()  # all `ClusterView.holders` of that period
-        self._systems = config.systems
-        self._added: dict[str, set[str]] = {}  # the data points of the latest change, by system
-        self._resumed = False  # the state is the previous run's, until all peers are known again
         self._me = config.id
-        self._clock = clock
-        self._timers = Timers(clock)
         self._cluster_view = cluster_view
         self._journal = journal
+        self._watch = watch or MismatchWatch(config, clock, cluster_view, journal, raised)
+        self._watch.observers.append(self._report)
+
+    @property
+    def since(self) -> float:
+        """See `MismatchState.agreed_since`."""
+        return self._cluster_view.ranks.mismatch.agreed_since
 
     def switch(self, config: Config) -> None:
-        """Apply a new configuration."""
-        if config.digest != self._digest:
-            self._digest, self.since = config.digest, self._clock.seconds()
-            known = {name: one.data for name, one in self._systems.items()}
-            self._added = {
-                name: set(one.data).difference(known.get(name, ()))
-                for name, one in config.systems.items()
-            }
-        self._systems = config.systems
-        self._committed = config.revision > 0
+        """Give the watch a new configuration."""
+        self._watch.switch(config)
+
+    def update(self) -> None:
+        """Let the watch compare the configurations."""
+        self._watch.update()
+
+    def stop(self) -> None:
+        """Stop the watch."""
+        self._watch.stop()
 
     def memory(self) -> MismatchMemory:
-        """Return the current state."""
+        """Return the current state, including that of the watch."""
         since = None if self.since == math.inf else self.since
-        return MismatchMemory(self._digest, self.alarm, since, self._timers.deadline(self.update))
+        return MismatchMemory(self._watch.digest, self.alarm, since, self._watch.due)
 
     def resume(self, memory: MismatchMemory) -> None:
         """Continue where the previous run has stopped, if it had the same configuration."""
-        if memory.digest == self._digest:
-            self.alarm, self._resumed = memory.alarm, memory.since is None
-            self.since = math.inf if memory.since is None else memory.since
-            self._cluster_view.ranks.mismatch_persists = bool(self.alarm)
-            if memory.due is not None:
-                self._grace_begun = True
-                self._timers.by(memory.due, self.update)
+        if memory.digest == self._watch.digest:
+            self.alarm = memory.alarm
+            since = math.inf if memory.since is None else memory.since
+            self._watch.resume(persists=bool(memory.alarm), agreed_since=since, due=memory.due)
 
-    def stop(self) -> None:
-        """Cancel the rollout grace period."""
-        self._timers.stop()
-
-    def update(self) -> None:
-        """Compare the configurations, and report any change of the alarm."""
-        alarm = self._describe()
-        self._resumed = self._resumed and bool(self._cluster_view.unknown())
-        if self._resumed and not alarm:
+    def _report(self) -> None:
+        """Log and record any change of the alarm."""
+        ranks = self._cluster_view.ranks
+        if ranks.mismatch.resumed and not ranks.differing():
             return
-        if alarm:
-            self.since = math.inf
-        elif self.since == math.inf:
-            self.since = self._clock.seconds()
-        if not alarm:
-            self._grace_begun = False
-            self._holders.clear()
-            self._timers.clear()
-        elif self._committed and not self.alarm:
-            if not self._grace_begun:
-                self._grace_begun = True
-                self._holders = {(one.system, self._me) for one in self._journal.held()}
-                self._timers.start(ROLLOUT, self.update)
-                self._timers.start(VACANCY, self._end_vacancy)
-            if self._timers.pending(self.update) and not self._has_outage():
-                return
-            self._timers.clear()
+        alarm = self._describe() if ranks.mismatch_persists else ""
         if alarm == self.alarm:
             return
         self.alarm = alarm
-        self._cluster_view.ranks.mismatch_persists = bool(alarm)
         if alarm:
             _log.error("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
-            self._raised()
         else:
             _log.info("all nodes run the same configuration again")
-
-    def _end_vacancy(self) -> None:
-        self.update()
-
-    def _has_outage(self) -> bool:
-        """Return whether the grace period keeps a data point unserved that is not new.
-
-        A change can make a holder release at once, so a vacancy alone counts only after `VACANCY`.
-        """
-        view = self._cluster_view
-        self._holders.update(view.holders())
-        if any(view.is_lost(*holder) for holder in self._holders):
-            return True
-        return not self._timers.pending(self._end_vacancy) and any(
-            datum not in self._added.get(name, ())
-            for name in self._systems
-            for datum in view.unclaimed(name)
-        )
 
     @property
     def remedy(self) -> str | None:
@@ -188,8 +136,6 @@ class ConfigMismatchAlarm:
 
     def _describe(self) -> str:
         differing = sorted(self._cluster_view.ranks.differing())
-        if not differing:
-            return ""
         revision, outdated = self._prevailing()
         if revision:
             return (

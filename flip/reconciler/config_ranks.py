@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
 
 from flip.config import Config
 from flip.config.build import ABOVE_FILES
 from flip.membership.member import State
 from flip.membership.roster import Change, Roster
+from flip.reconciler.mismatch_states import (
+    MismatchEvent,
+    MismatchInput,
+    MismatchStage,
+    MismatchState,
+    step,
+)
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import Record
 
@@ -24,6 +33,12 @@ def rank_if_known(record: Record | None) -> Rank | None:
     return rank(record) if record is not None else None
 
 
+def outdated_among(records: Mapping[str, Record]) -> set[str]:
+    """Return the nodes that do not run the highest of these records' configurations."""
+    highest = max(map(rank, records.values()), default=None)
+    return {id for id, record in records.items() if rank(record) != highest}
+
+
 def is_failing_back(config: Config, record: Record | None, system: str) -> bool:
     """Return whether a member waits for failback only until it activates `config`."""
     if record is None or eligibility_state(record, system) is not EligibilityState.RETURNED:
@@ -36,13 +51,11 @@ class ConfigRanks:
     """The rank of each member's configuration, compared with this node's.
 
     :ivar own: the rank of this node's configuration.
-    :ivar mismatch_persists: whether a configuration mismatch has outlasted a revision's rollout.
-    :ivar separated: whether peers that are ahead may hold what this node holds, because either side
-        has acted while it took the other to be down. It ends when this node is up to date.
+    :ivar mismatch: the course of the present mismatch; only `apply` advances it.
     """
 
     def __init__(self, config: Config, roster: Roster) -> None:
-        self.mismatch_persists = self.separated = False
+        self.mismatch = MismatchState()
         self._roster = roster
         self._down: set[str] = set()  # as of the last change: the roster applies several at once
         self.switch(config)
@@ -62,8 +75,32 @@ class ConfigRanks:
             self._down.add(change.member)
         elif change.member in self._down:
             ahead = self.ahead()
-            self.separated |= change.member in ahead and ahead <= self._down
+            if change.member in ahead and ahead <= self._down:
+                self.apply(MismatchEvent.SEPARATED)
             self._down.remove(change.member)
+
+    def apply(self, input: MismatchInput) -> None:
+        """Advance the state of the mismatch."""
+        self.mismatch = step(self.mismatch, input)
+
+    @property
+    def mismatch_persists(self) -> bool:
+        """True if a configuration mismatch has outlasted a revision's rollout."""
+        return self.mismatch.stage is MismatchStage.PERSISTING
+
+    @mismatch_persists.setter
+    def mismatch_persists(self, persists: bool) -> None:
+        stage = MismatchStage.PERSISTING if persists else MismatchStage.AGREED
+        self.mismatch = replace(self.mismatch, stage=stage)
+
+    @property
+    def separated(self) -> bool:
+        """See `MismatchState.separated`. It ends when this node is up to date."""
+        return self.mismatch.separated
+
+    @separated.setter
+    def separated(self, separated: bool) -> None:
+        self.apply(MismatchEvent.SEPARATED if separated else MismatchEvent.UP_TO_DATE)
 
     def of(self, id: str) -> Rank | None:
         """Return the rank of a node's configuration, or None if it is unknown."""

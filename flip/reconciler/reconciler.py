@@ -44,6 +44,8 @@ from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.hook_queue import ClaimBatcher, PassScheduler
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.membership import ClusterMembership
+from flip.reconciler.mismatch import MismatchWatch
+from flip.reconciler.mismatch_states import MismatchEvent
 from flip.reconciler.orphaned import OrphanedResources
 from flip.reconciler.overlap import Overlap
 from flip.reconciler.pauses import Pauses
@@ -149,8 +151,9 @@ class Reconciler:
         self._succession = Succession(config, self.systems, self.cluster_view)
         self.former_holders = former = FormerHolders(config, clock, membership, journal)
         self.cluster_view.add_obstacle(former.obstacle, former.concerns, always=True)
+        self._mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
         self.config_mismatch = ConfigMismatchAlarm(
-            config, clock, self.cluster_view, journal, self._mark_all
+            config, clock, self.cluster_view, journal, watch=self._mismatch
         )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = tracker.last_direct_ack, membership.detector.monitors
@@ -236,7 +239,7 @@ class Reconciler:
         for name, datum in left:
             if name in self.systems and self.systems[name].single_owner:
                 self.systems[name].announce((datum,))
-        self.config_mismatch.switch(config)
+        self._mismatch.switch(config)
         self._scheduler.ask()
 
     def start(self, ticket: RestartTicket | None = None) -> None:
@@ -300,7 +303,7 @@ class Reconciler:
         self.pauses.stop()
         self.roles.stop()
         self.orphaned.stop()
-        self.config_mismatch.stop()
+        self._mismatch.stop()
         for system in self.systems.values():
             system.stop()
 
@@ -402,8 +405,8 @@ class Reconciler:
             or (change.claims is None) != (change.claims_before is None)
         ):
             self._mark_all()
-        elif self.config_mismatch.alarm and change.member != self._config.id:
-            self._scheduler.ask()  # it names a revision, which a peer publishes after its rank
+        elif self.cluster_view.ranks.mismatch_persists and change.member != self._config.id:
+            self._scheduler.ask()  # the alarm names a revision, which is published after the rank
 
     def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
         """Notify the next owners of a peer's releases if its configuration may lack them (R7)."""
@@ -459,7 +462,7 @@ class Reconciler:
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
         ):
             self.failback.voted_down()
-        self.cluster_view.ranks.separated = True
+        self.cluster_view.ranks.apply(MismatchEvent.SEPARATED)
         self.roles.update(voted_down=True)
         self._reannouncer.repeat()
 
@@ -476,7 +479,7 @@ class Reconciler:
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
         self._update_eligibility()
-        self.config_mismatch.update()
+        self._mismatch.update()
         self._update_placements()
         self.no_healthy_node.update()
         if self._all_due:
@@ -522,7 +525,8 @@ class Reconciler:
         self._overlap.mark()
         if self.readiness.open:
             self._succession.mark()
-            self.cluster_view.ranks.separated &= not self.cluster_view.ranks.planning()
+            if self.cluster_view.ranks.planning():
+                self.cluster_view.ranks.apply(MismatchEvent.UP_TO_DATE)
 
     def _publish(self) -> None:
         """Publish claims, to waiting next owners first; then request leases and check conflicts."""

@@ -405,7 +405,7 @@ class Reload:
             self.loaded.config,
             after,
             parts.membership.roster,
-            since=parts.reconciler.config_mismatch.since,
+            since=parts.reconciler.cluster_view.ranks.mismatch.agreed_since,
             now=parts.clock.seconds(),
         )
 
