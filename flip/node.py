@@ -54,6 +54,7 @@ from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.state_hooks import StateHooks
+from flip.reconciler.summary_exchange import SummaryFetcher, SummarySender
 from flip.units.findings import CrashSourceFactory
 from flip.wire.seal import Cipher, Ciphers, Seal
 
@@ -237,6 +238,7 @@ class Node(OrderedService):
                 switch=self._switch_systems,
                 remembers=reconciler.remembering,
             ),
+            Component("summaries", stop=self._summaries.stop),
             Component("fences", start=follow_fences, stop=self._fences.stop, switch=follow_fences),
             Component("hook retries", remembers=partial(resumed_late, self.reactor, reconciler)),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
@@ -378,6 +380,11 @@ class Node(OrderedService):
         )
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view, eligibility = reconciler.cluster_view, reconciler.eligibility
+        SummarySender(self._config, membership.protocol, reconciler.former_holders.blocked)
+        self._summaries = SummaryFetcher(
+            reactor, membership.protocol, membership.roster, view, boot, reconciler.reconsider
+        )
+        reconciler.mismatch.observers.append(self._summaries.update)
         return NodeParts(
             config=config,
             clock=reactor,

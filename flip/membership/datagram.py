@@ -30,6 +30,7 @@ from flip.wire.messages import (
     PingReq,
     ProbeReport,
     ProbeRequest,
+    SummaryMessage,
     Update,
     decode_datagram,
     encode,
@@ -211,7 +212,9 @@ class GossipProtocol(DatagramProtocol):
     def gossip(self, peer: str) -> None:
         self._write(peer, Gossip(self._own.incarnation, self._roster.digest, self._piggyback(peer)))
 
-    def send(self, peer: str, message: GrantMessage | ProbeRequest | ProbeReport) -> None:
+    def send(
+        self, peer: str, message: GrantMessage | ProbeRequest | ProbeReport | SummaryMessage
+    ) -> None:
         """Send a higher layer's message, filling in the sender's incarnation, digest and updates.
 
         Nothing is sent to a node that was removed from the cluster, even if it still has a grant.

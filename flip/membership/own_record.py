@@ -82,6 +82,7 @@ class OwnRecord:
         roles: bytes | None = None,
         subnets: bytes | None = None,
         files: bytes | None = None,
+        comparisons: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed."""
         given = {
@@ -94,6 +95,7 @@ class OwnRecord:
             "roles": roles,
             "subnets": subnets,
             "files": files,
+            "comparisons": comparisons,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

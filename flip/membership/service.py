@@ -37,6 +37,7 @@ from flip.observers import call_each
 from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
+    CONFIG_SUMMARIES,
     FORMER_LISTS,
     GRANT_POLLS,
     INCARNATIONS,
@@ -50,6 +51,16 @@ from flip.wire.messages import (
     Update,
 )
 from flip.wire.seal import PROTOCOL_VERSION, Seal
+
+FEATURES = (
+    PEER_PROBES
+    | SERVICES
+    | ROLE_ANSWERS
+    | MANUAL_FAILBACK
+    | GRANT_POLLS
+    | CONFIG_SUMMARIES
+    | FORMER_LISTS
+)
 
 _log = Logger()
 
@@ -239,12 +250,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=PEER_PROBES
-            | SERVICES
-            | ROLE_ANSWERS
-            | MANUAL_FAILBACK
-            | GRANT_POLLS
-            | FORMER_LISTS,
+            features=FEATURES,
         )
         self.own = OwnRecord(
             self.roster,

@@ -108,29 +108,35 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
 
 def _outdated(node: NodeParts, name: str) -> Iterator[str]:
     """Yield the reason if a release waits for a node to run the prevailing configuration (R7)."""
-    view, system = node.reconciler.cluster_view, node.reconciler.systems[name]
-    kept = [
-        datum for datum, one in system.holdings.items() if one.phase in (Phase.HELD, Phase.UNSURE)
-    ]
+    view = node.reconciler.cluster_view
+    system = node.reconciler.systems[name]
     single_owner = system.system.type in ONE_OWNER
-    if not view.ranks.planning():
-        if data := [one for one in kept if not (single_owner and view.rivals(name, one).outranked)]:
-            yield (
-                f"{name}: this node keeps {few(data, NAMED)} because it runs an outdated"
-                " configuration (run 'flip health' for the cause)"
-            )
+    kept = [
+        datum
+        for datum, holding in system.holdings.items()
+        if holding.phase in (Phase.HELD, Phase.UNSURE)
+        and not (single_owner and view.rivals(name, datum).outranked)
+    ]
+    if data := [datum for datum in kept if not view.caretaking.may_acquire(name, datum)]:
+        yield (
+            f"{name}: this node keeps {few(data, NAMED)} because it runs an outdated"
+            " configuration (run 'flip health' for the cause)"
+        )
         return
     peers = view.candidates(name).servers - {node.config.id}
-    behind = set(filter(view.ranks.is_outdated, peers))
+    behind = peers & view.passed_over(name)
     if single_owner:
         awaited = {
-            one: id
-            for one in kept
-            if (id := system.placement.next_owner(one)) in behind and not view.ready(id, name, one)
+            datum: id
+            for datum in kept
+            if (id := system.placement.next_owner(datum)) in behind
+            and not view.ready(id, name, datum)
         }
-        data, behind = [*awaited], {*awaited.values()}
+        data = list(awaited)
+        behind = frozenset(awaited.values())
     else:
-        data = [one for one in kept if behind == peers and not view.replaced(name, one)]
+        unable = {id for id in behind if not view.caretaking.serves_everything(id, name)}
+        data = [datum for datum in kept if unable == peers and not view.replaced(name, datum)]
     if data:
         yield (
             f"{name}: this node keeps {few(data, NAMED)} because of an outdated configuration on"

@@ -258,10 +258,16 @@ def _lacks_primary(status: NodeStatus, system: str) -> bool:
 
 
 def _ahead(status: NodeStatus) -> list[str]:
-    """Return the online peers that run a later revision, whose claims may be unreadable here."""
-    revisions = {id: member.get("revision") or 0 for id, member in status["members"].items()}
-    own, absent = revisions.get(status["id"], 0), _absent(status)
-    return [id for id, revision in revisions.items() if revision > own and id not in absent]
+    """Return the online peers that run a later revision, and whose claims are unreadable here.
+
+    An older node does not say whether it can read them.
+    """
+    members = status["members"]
+    revisions = {id: member.get("revision") or 0 for id, member in members.items()}
+    own = revisions.get(status["id"], 0)
+    unreadable = {id for id, member in members.items() if not member.get("claims_known")}
+    unreadable.difference_update(_absent(status))
+    return [id for id, revision in revisions.items() if revision > own and id in unreadable]
 
 
 def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:

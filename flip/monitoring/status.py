@@ -241,6 +241,7 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
         },
         "config": _compare(record, node.config.digest),
         "revision": max(record.revision - 1, 0) if record else None,
+        "claims_known": own or member.claims is not None,
         "paused": bool(node.reconciler.pauses) if own else reported(record).paused,
         # The local record lags until the reconciliation pass ends, so use the live claims.
         "systems": _claims(
@@ -384,8 +385,8 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
         return "the role check gets no answer: nothing is acquired"
     if node.reconciler.eligibility.state(name) is EligibilityState.UNKNOWN:
         return "waiting for the first health check result: nothing is acquired or released"
-    if not node.reconciler.cluster_view.ranks.planning():
-        return "this node acquires nothing until all nodes run the same configuration"
+    if not node.reconciler.cluster_view.caretaking.may_acquire(name, datum):
+        return "this node leaves it to others until all nodes run the same configuration"
     claims = node.reconciler.cluster_view.claims(name, datum) if reconciler.single_owner else {}
     if wanted and claims:
         return "claimed by " + ", ".join(

@@ -59,6 +59,7 @@ class MemberStatus(TypedDict):
     sync: SyncStatus
     config: str  # compared with this node's: same, differs or unknown
     revision: NotRequired[int | None]  # the member's active revision
+    claims_known: NotRequired[bool]  # this node can read its claims
     paused: NotRequired[bool]  # an operator has paused one of its systems
     systems: dict[str, Claimed]
 

@@ -35,6 +35,7 @@ from flip.wire.eligibility import (
 )
 from flip.wire.impairments import Impairments, Point
 from flip.wire.messages import Record
+from flip.wire.summaries import COMPLETE, comparison_of
 
 NAMED = 5  # causes that a message lists
 ADD_VOTE = "Add an arbiter or a witness, or lower 'quorum'"
@@ -404,8 +405,14 @@ class _Cluster:
 
     def _servers(self, system: System) -> dict[str, Record | None]:
         listed = self._config.servers_of(system.name)
-        able = self.running.keys() - self._outdated
-        return {id: self.running[id].record for id in listed if id in able}
+        able = (id for id in listed if id in self.running and not self._is_held_back(id, system))
+        return {id: self.running[id].record for id in able}
+
+    def _is_held_back(self, id: str, system: System) -> bool:
+        """Return whether a node's configuration keeps it from serving any data point (R7)."""
+        if id not in self._outdated:
+            return False
+        return comparison_of(self.running[id].record, system.name) != COMPLETE
 
     def _candidates(self, system: System) -> Candidates:
         records, name = self._servers(system).items(), system.name
@@ -498,7 +505,7 @@ class _Cluster:
                 continue
             if host.absence is not None:
                 yield f"{id} {host.absence}"
-            elif id in self._outdated:
+            elif self._is_held_back(id, system):
                 yield f"{id} runs an outdated configuration"
             elif host.record is not None and system.name in host.record.ineligible:
                 cause = exclusion_cause(host.record, system.name)

@@ -138,17 +138,24 @@ class ConfigMismatchAlarm:
         differing = sorted(self._cluster_view.ranks.differing())
         revision, outdated = self._prevailing()
         if revision:
-            return (
-                f"configuration mismatch: revision {revision} is not active on {few(outdated)};"
-                " only nodes that run it acquire resources"
+            condition = f"revision {revision} is not active on {few(outdated)}"
+        else:
+            run = "runs" if len(differing) == 1 else "run"
+            whose = "this node's" if self._cluster_view.ranks.planning() else "the other"
+            condition = (
+                f"{', '.join(differing)} {run} a different configuration than {self._me}, and"
+                f" {whose} configuration prevails (see config_version)"
             )
-        run = "runs" if len(differing) == 1 else "run"
-        whose = "this node's" if self._cluster_view.ranks.planning() else "the other"
-        return (
-            f"configuration mismatch: {', '.join(differing)} {run} a different configuration than"
-            f" {self._me}; until all nodes match, only nodes with {whose} configuration acquire"
-            " resources (see config_version)"
-        )
+        return f"configuration mismatch: {condition}; {self._consequence(outdated)}"
+
+    def _consequence(self, outdated: list[str]) -> str:
+        caretaking = self._cluster_view.caretaking
+        if hindrance := caretaking.hindrance():
+            return f"this node takes over no resources, because {hindrance}"
+        older = [id for id in outdated if id != self._me and not caretaking.has_summaries(id)]
+        if older:
+            return f"flip on {few(older)} is too old to take over any resource meanwhile"
+        return "outdated nodes take over only unchanged resources that no other node can serve"
 
 
 class NoHealthyNodeAlarm:

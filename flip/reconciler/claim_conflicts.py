@@ -111,6 +111,8 @@ class ClaimConflictCheck:
         return checked
 
     def _disputed(self, system: str) -> bool:
+        if self._cluster_view.caretaking.duty(system).caretaker:
+            return True  # peers with a different configuration compute a different placement
         since = self._clock.seconds() - self._propagation_time
         changes = self._changes[system]
         return self._switched >= since or (len(changes) > 1 and changes[0] >= since)

@@ -16,6 +16,7 @@ from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
+from flip.reconciler.caretaking import Caretaking, ReceivedSummary
 from flip.reconciler.cohosts import Cohosts
 from flip.reconciler.config_ranks import ConfigRanks, is_failing_back, rank, rank_if_known
 from flip.wire.claims import Phase, differing
@@ -40,7 +41,8 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 
 def decision_fields(record: Record | None) -> object:
     """Return the fields of a record that affect the decisions for many data points."""
-    return _eligibility(record), rank_if_known(record)
+    comparing = record and (record.features, record.comparisons)
+    return _eligibility(record), rank_if_known(record), comparing
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -86,6 +88,7 @@ class ClusterView:
         self._active = ConfigHolder(config)
         self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
         self.ranks = ConfigRanks(config, roster)
+        self.caretaking = Caretaking(config, roster, self.ranks, self._state)
         self.version = 0
         self.yielded: set[Point] = set()
         self._roster = roster
@@ -101,6 +104,7 @@ class ClusterView:
     def _configure(self, config: Config) -> None:
         self.version += 1
         self.ranks.switch(config)
+        self.caretaking.switch(config)
         self._config = self._active.current = config
         self.cohosts.clear_cache()
         self._servers = {name: config.servers_of(name) for name in config.systems}
@@ -180,6 +184,7 @@ class ClusterView:
     def learn(self, change: Change) -> list[Point]:
         """Apply a membership change; return the data points whose claims changed."""
         self.ranks.learn(change)
+        self.caretaking.roster_changed()
         self._wildcards.clear()
         if (
             _eligibility(change.record) != _eligibility(change.record_before)
@@ -211,6 +216,12 @@ class ClusterView:
             self._index(change.member, system, data, phases)
             touched += zip(repeat(system), data)
         return [self._group.get(point, point) for point in touched] if self._group else touched
+
+    def learn_summary(self, received: ReceivedSummary) -> None:
+        """Apply the summary of the newest configuration (R7)."""
+        self.caretaking.receive(received)
+        self._wildcards.clear()
+        self.version += 1
 
     def _index(self, id: str, system: str, data: list[str], phases: Mapping[str, Phase]) -> None:
         """Record a peer's current claims on the given data points."""
@@ -285,11 +296,16 @@ class ClusterView:
             self._candidates[system] = found
         return found
 
+    def passed_over(self, system: str) -> frozenset[str]:
+        """Return the peers that this node stands in for, because they acquire nothing (R7)."""
+        duty = self.caretaking.duty(system)
+        return duty.passed_over if duty.caretaker else self.ranks.behind()
+
     def stand_ins(self, system: str) -> frozenset[str]:
-        """Return the nodes that would be candidates without the peers that are behind (R7)."""
-        if not (behind := self.ranks.behind()):
+        """Return the nodes that would be candidates without the peers that are `passed_over`."""
+        if not (passed_over := self.passed_over(system)):
             return self.candidates(system).servers
-        return self._candidates_among(system, {*self._servers[system]} - behind)
+        return self._candidates_among(system, {*self._servers[system]} - passed_over)
 
     def _candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]:
         states = {id: one for id, one in self.eligibility_states(system).items() if id in ids}
@@ -422,37 +438,56 @@ class ClusterView:
         if found is None:
             unknown = self.unknown()
             found = self._wildcards[system] = {
-                id: None for id in self._servers[system] if id in unknown
+                id: None for id in self._possible_servers(system) if id in unknown
             }
         return found
+
+    def _possible_servers(self, system: str) -> tuple[str, ...]:
+        """Return the servers of a system, with those that a newer configuration adds to it."""
+        listed = self._servers[system]
+        newer = self.caretaking.newest_system(system)
+        if newer is None:
+            return listed
+        return (*listed, *(id for id in newer.servers if id not in listed and id in self._roster))
 
     def rivals(self, system: str, datum: str) -> RivalClaims:
         """Summarize the peers' claims on a data point by phase and configuration rank."""
         claims = self.claims(system, datum)
         if not claims:
             return self.obstacle_rivals(system, datum)
-        phases, is_outdated = set(claims.values()), self.ranks.is_outdated
+        phases = set(claims.values())
+        duty = self.caretaking.duty_for(system, datum)
+
+        def is_overruled(id: str) -> bool:
+            return id in duty.overruled or self.ranks.is_outdated(id)
+
         # Unsure and releasing claims are no reason to yield.
         served = not phases.isdisjoint(SERVING)
         # The generators stop early, which matters when hundreds of new nodes claim everything.
-        serving = (id for id, phase in claims.items() if phase in SERVING)
+        serving = (
+            id for id, phase in claims.items() if phase in SERVING and id not in duty.overruled
+        )
         # A non-candidate or an outdated node releases an unsure claim for any node that wants it
         # (R4, R7), and never acquires it again by itself.
         servers = self.candidates(system).servers
         lasting = (
             id
             for id, phase in claims.items()
-            if phase is not Phase.UNSURE or (id in servers and not is_outdated(id))
+            if id not in duty.broken
+            and (phase is not Phase.UNSURE or (id in servers and not is_overruled(id)))
         )
         rival = next(lasting, None)
+        outranked = served and (
+            self.ranks.outranked_by(serving) or self.caretaking.gives_way(system, datum, claims)
+        )
         return RivalClaims(
             contested=True,
             # An obstacle may probe the network, where the current owner would answer.
             blocked=phases != {Phase.TAKING} or self.obstacle(system, datum) is not None,
             served=served,
-            outranked=served and self.ranks.outranked_by(serving),
-            outranking=rival is None or all(map(is_outdated, chain((rival,), lasting))),
-            first=claims.keys() <= self._later(system),
+            outranked=outranked,
+            outranking=rival is None or all(map(is_overruled, chain((rival,), lasting))),
+            first=claims.keys() - duty.broken <= self._later(system),
             vacant=rival is None,
         )
 
@@ -462,6 +497,7 @@ class ClusterView:
         holders = {
             id for id, phase in claims if phase is Phase.HELD and not self.ranks.is_outdated(id)
         }
+        holders -= self.caretaking.duty_for(system, datum).broken
         if not holders:
             return None
         me, servers = self._roster.me, self.candidates(system).servers
@@ -476,6 +512,8 @@ class ClusterView:
 
     def superseded(self, system: str) -> bool:
         """Return whether peers with unreadable claims serve in place of this outdated node."""
+        if self.caretaking.duty(system).caretaker:
+            return False
         ahead = self.ranks.ahead()
         unreadable = not ahead.isdisjoint(self._unknown_claims(system))
         return unreadable and bool(self._candidates_among(system, ahead))
@@ -498,7 +536,7 @@ class ClusterView:
         """Return the peers of a system that are present, reachable and not leaving."""
         return [
             id
-            for id in self._servers[system]
+            for id in self._possible_servers(system)
             if id != self._roster.me
             and self._reachable.get(id)
             and self._roster.present(id)
@@ -522,8 +560,8 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
-        if rank(record) < self.ranks.own and self.ranks.differing():
-            return holds  # it acquires nothing until it runs this configuration (R7)
+        if self._is_held_back(record, system, datum):
+            return holds
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
@@ -531,6 +569,13 @@ class ClusterView:
         if spare and state < EligibilityState.FAILING and id not in self.stand_ins(system):
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
+
+    def _is_held_back(self, record: Record, system: str, datum: str) -> bool:
+        """Return whether a peer's configuration may keep it from acquiring a data point (R7)."""
+        duty = self.caretaking.duty_for(system, datum)
+        if duty.caretaker:
+            return record.member in duty.passed_over
+        return rank(record) < self.ranks.own and bool(self.ranks.differing())
 
     def waits_for_voters(self, system: str) -> bool:
         """Return whether this node hands a system over only if the voters can grant a new lease.

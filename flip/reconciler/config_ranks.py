@@ -67,10 +67,11 @@ class ConfigRanks:
         # Cached because they are read for every data point or pass; None means not computed.
         self._planning: bool | None = None
         self._differing: list[str] | None = None
+        self._highest: Rank | None = None
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
-        self._planning = self._differing = None
+        self._planning = self._differing = self._highest = None
         if change.state is State.DOWN:  # a peer that has left holds nothing when it returns
             self._down.add(change.member)
         elif change.member in self._down:
@@ -125,18 +126,37 @@ class ConfigRanks:
             ]
         return self._differing
 
+    def highest(self) -> Rank:
+        """Return the rank of the newest configuration that a present node runs."""
+        if self._highest is None:
+            self._highest = max([self.own, *self._present_ranks().values()])
+        return self._highest
+
+    def newest(self) -> list[str]:
+        """Return the present peers that run the newest configuration."""
+        highest = self.highest()
+        return [id for id, found in self._present_ranks().items() if found == highest]
+
+    def _present_ranks(self) -> dict[str, Rank]:
+        present = (self._roster[id] for id in self._roster.others if self._roster.present(id))
+        return {member.id: rank(member.record) for member in present if member.record}
+
     def ahead(self) -> set[str]:
         """Return the present peers whose configuration ranks above this node's."""
         return {id for id in self.differing() if self.outranked_by((id,))}
 
     def behind(self) -> frozenset[str]:
-        """Return the present peers whose configuration ranks below this node's.
+        """Return the present peers whose configuration ranks below this node's, and that know it.
 
+        One with this node's digest knows it only if a different configuration outranks its own.
         Peers that are merely slightly later in activating a revision are not included.
         """
-        if self._config.revision and not self.mismatch_persists:
+        differing = self.differing()
+        if not differing or (self._config.revision and not self.mismatch_persists):
             return frozenset()
-        return frozenset(filter(self.is_outdated, self.differing()))
+        ranks = self._present_ranks()
+        rival = max((ranks[id] for id in differing if id in ranks), default=self.own)
+        return frozenset(id for id, found in ranks.items() if found < self.own and found <= rival)
 
     def is_outdated(self, id: str) -> bool:
         """Return whether a node's configuration is known to rank below this node's."""

@@ -34,7 +34,8 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
         recorded hook can release it.
     :param wanted: the placement assigns the data point to this node.
     :param acting: this node has quorum and is ready (R1).
-    :param planning: no present peer runs a configuration that outranks this node's (R7).
+    :param planning: no present peer runs a configuration that outranks this node's, or this node
+        may acquire the data point nevertheless (R7).
     :param ending: this node is releasing everything, because it is leaving or has been isolated for
         too long in a system that releases on isolation; or it has yielded this data point (R12).
     :param contested: a present peer claims the data point in any phase, or may claim it.
@@ -43,10 +44,10 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
     :param served_elsewhere: a present peer holds the data point or is acquiring it; or one whose
         claims are unreadable can serve, and has a higher-ranked configuration (R7).
     :param outranked: a peer that holds or is acquiring it, or must be assumed to, has a
-        higher-ranked configuration (R7); or all claimants are only acquiring it, this node has not
-        started, and a peer wins the tie (R2).
+        higher-ranked configuration, or is a caretaker to which this node gives way (R7); or all
+        claimants are only acquiring it, this node has not started, and a peer wins the tie (R2).
     :param outranking: every rival yields to a claim, because it has a lower-ranked configuration
-        (R7) or is a non-candidate with an unsure claim (R4).
+        or cannot serve (R7), or is a non-candidate with an unsure claim (R4).
     :param permitted: a quorum of lease voters has granted the data point; or no lease is required,
         and every potential rival knows of this node's claim.
     :param heir_ready: the next owner can take over now or already holds the data point. In a

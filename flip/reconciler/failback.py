@@ -405,6 +405,8 @@ class Failback:
             roster = self._membership.roster
             if all(roster[id].record is None for id in roster.others):
                 return PeerKnowledge.UNHEARD
+        if self._cluster_view.caretaking.duty(name).caretaker:
+            return PeerKnowledge.CURRENT  # its own settings apply for as long as it serves
         outranked = not self._cluster_view.ranks.planning() or (
             state.stage in PENDING and self._lags()
         )

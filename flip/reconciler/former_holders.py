@@ -19,7 +19,7 @@ from flip.journal.journal import Journal
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.process.memories import Memory
-from flip.reconciler.cluster_view import Point
+from flip.reconciler.cluster_view import Point, by_system
 from flip.reconciler.membership import ClusterMembership
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
@@ -178,6 +178,11 @@ class FormerHolders:
             return {}
         claimed = {id: holder.claimed & formers for id, holder in self._holders.items()}
         return {id: min(some) for id, some in claimed.items() if some}
+
+    def blocked(self) -> dict[str, tuple[str, ...]]:
+        """Return the data points that wait for any peer, by system."""
+        points = [point for point in self._waits if self.awaited(*point)]
+        return {system: tuple(data) for system, data in by_system(sorted(points)).items()}
 
     def _describe(self, id: str, what: str) -> str:
         if self._roster.present(id):

@@ -140,9 +140,10 @@ class SystemPlacement:
             return owner
         holding = self._resource_table.holdings.get(datum)
         working = holding is not None and holding.phase is Phase.HELD and not self._urgent
-        if view.ranks.behind() and datum in self._stand_ins and not working:
+        passed_over = view.passed_over(self._system.name)
+        if passed_over and datum in self._stand_ins and not working:
             return self._stand_ins[datum]
-        if owner is not None and view.ranks.is_outdated(owner):
+        if owner is not None and (owner in passed_over or view.ranks.is_outdated(owner)):
             return view.better_holder(self._system.name, datum) or owner
         return owner
 
@@ -284,7 +285,7 @@ class SystemPlacement:
             placed = self.compute_owners(able) if able and waiting else {}
             self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
             self.provisional = frozenset(one for one, id in self._stand_ins.items() if id == me)
-        self._urgent = bool(view.ranks.behind()) and me not in able | view.able_to_serve(name)
+        self._urgent = bool(view.passed_over(name)) and me not in able | view.able_to_serve(name)
 
     def _report(self, before: Mapping[str, str]) -> None:
         now, then, data = self.owners.get, before.get, self._system.data

@@ -151,9 +151,9 @@ class Reconciler:
         self._succession = Succession(config, self.systems, self.cluster_view)
         self.former_holders = former = FormerHolders(config, clock, membership, journal)
         self.cluster_view.add_obstacle(former.obstacle, former.concerns, always=True)
-        self._mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
+        self.mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
         self.config_mismatch = ConfigMismatchAlarm(
-            config, clock, self.cluster_view, journal, watch=self._mismatch
+            config, clock, self.cluster_view, journal, watch=self.mismatch
         )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         answered, monitored = tracker.last_direct_ack, membership.detector.monitors
@@ -239,7 +239,7 @@ class Reconciler:
         for name, datum in left:
             if name in self.systems and self.systems[name].single_owner:
                 self.systems[name].announce((datum,))
-        self._mismatch.switch(config)
+        self.mismatch.switch(config)
         self._scheduler.ask()
 
     def start(self, ticket: RestartTicket | None = None) -> None:
@@ -303,7 +303,7 @@ class Reconciler:
         self.pauses.stop()
         self.roles.stop()
         self.orphaned.stop()
-        self._mismatch.stop()
+        self.mismatch.stop()
         for system in self.systems.values():
             system.stop()
 
@@ -331,6 +331,10 @@ class Reconciler:
             one for reconciler in self.systems.values() for one in reconciler.holdings.values()
         )
         return any(self.orphaned.left()) or any(one.outdated is not None for one in holdings)
+
+    def reconsider(self) -> None:
+        """Decide on every data point again, because the cluster view has a new summary (R7)."""
+        self._mark_all()
 
     def reannounce(self) -> None:
         """Announce everything that this node holds again, as after a split brain."""
@@ -479,7 +483,7 @@ class Reconciler:
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
         self._update_eligibility()
-        self._mismatch.update()
+        self.mismatch.update()
         self._update_placements()
         self.no_healthy_node.update()
         if self._all_due:
@@ -516,6 +520,9 @@ class Reconciler:
         self.roles.update()
         self.failback.update()
         self.eligibility.declare()
+        comparisons = self.cluster_view.caretaking.comparisons()
+        if comparisons != self._membership.own.record.comparisons:
+            self._membership.own.amend(comparisons=comparisons)
 
     def _update_placements(self) -> None:
         """Update the placement of every system."""

@@ -57,7 +57,8 @@ class Situations:
         if permitted and holding.phase is Phase.UNSURE and self._waits(datum, holding):
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
-        claims = *claimants, *claimants.values()
+        planning = self.cluster_view.caretaking.may_acquire(name, datum)
+        claims = planning, *claimants, *claimants.values()
         rivals = self._summaries.get(claims)
         if rivals is None:
             rivals = self._summaries[claims] = self._rivals(datum)
@@ -73,6 +74,7 @@ class Situations:
             owner := placement.next_owner(datum),
             claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
+            planning,
             permitted,
             checked,
         )
@@ -152,7 +154,7 @@ class Situations:
             outdated=holding.outdated is not None,
             wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
             acting=self.acting or (rivals.served and self._yields(holding)),
-            planning=cluster_view.ranks.planning(),
+            planning=cluster_view.caretaking.may_acquire(name, datum),
             ending=self.ending or self.excluded or (name, datum) in cluster_view.yielded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),

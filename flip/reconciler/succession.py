@@ -55,6 +55,8 @@ class Succession:
         if not self._informed:
             self._informed = not self._cluster_view.unknown()
             self._infer()
+        elif self._cluster_view.caretaking.received is not None:
+            self._infer()  # a caretaker has missed the changes
         if self._replicating and not self._cluster_view.ranks.differing():
             self._replicating.clear()
         self._lost = {one for one in self._lost if any(self._holders(one))}
@@ -67,14 +69,25 @@ class Succession:
         """Assume that each claimed data point which is no longer configured has been renamed."""
         systems = self._config.systems
         units = {unit for system in systems.values() for unit in system.units}
-        if lost := {
+        lost = {
             ResourceSlot(resource, name, datum)
             for name, datum in self._cluster_view.claimed()
             if name not in systems or datum not in systems[name].points
             for resource in (resource_of(datum), *(unit_resource(unit, datum) for unit in units))
-        }:
-            self._lost |= lost
+        }
+        added = self._added_by_newest(lost)
+        self._lost -= added
+        if lost - added:
+            self._lost |= lost - added
             self._block(one for system in systems.values() for one in slots(system))
+
+    def _added_by_newest(self, unconfigured: set[ResourceSlot]) -> set[ResourceSlot]:
+        """Return the slots of data points that this node lacks because it is outdated (R7)."""
+        received = self._cluster_view.caretaking.received
+        if received is None or not unconfigured:
+            return set()
+        listed = {name: set(system.data) for name, system in received.summary.systems.items()}
+        return {slot for slot in unconfigured if slot.datum in listed.get(slot.system, ())}
 
     def _block(self, gained: Iterable[ResourceSlot]) -> None:
         former: dict[str, list[ResourceSlot]] = {}

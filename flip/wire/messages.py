@@ -32,6 +32,7 @@ SERVICES = 2  # the bit for `units` and the other settings that came with it
 ROLE_ANSWERS = 4  # the bit for `standby` and `timeout_penalty`
 MANUAL_FAILBACK = 8  # the bit for the `failbacks` of a revision
 GRANT_POLLS = 16  # the bit for `GrantPoll`
+CONFIG_SUMMARIES = 32  # the bit for `SummaryRequest` and `Record.comparisons`
 FORMER_LISTS = 64  # the bit for claims as bitmaps over a former list
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
@@ -92,6 +93,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     roles: Standings = b""  # encoded by `flip.wire.roles`
     subnets: Standings = b""  # encoded by `flip.wire.subnets`
     files: Digest = b""  # encoded by `flip.wire.files`
+    comparisons: Standings = b""  # encoded by `flip.wire.summaries`
 
     @property
     def stamp(self) -> tuple[int, int]:
@@ -362,6 +364,31 @@ class ProbeReport(msgspec.Struct, array_like=True, tag=18, gc=False):
     has_worked: bool = False
 
 
+class SummaryRequest(msgspec.Struct, array_like=True, tag=21, gc=False):
+    """A request for the part at `offset` of the receiver's summary (`flip.wire.summaries`)."""
+
+    incarnation: Incarnation
+    digest: int
+    nonce: int
+    offset: Incarnation
+    updates: tuple[Update, ...] = ()
+
+
+class SummaryPart(msgspec.Struct, array_like=True, tag=22, gc=False):
+    """The response to the `SummaryRequest` with this `nonce`.
+
+    `checksum` and `size` are those of the whole summary.
+    """
+
+    incarnation: Incarnation
+    digest: int
+    nonce: int
+    checksum: Digest
+    size: Incarnation
+    content: bytes
+    updates: tuple[Update, ...] = ()
+
+
 class Ballot(NamedTuple):
     """A Paxos ballot; unique because `boot` identifies one run of the proposer."""
 
@@ -454,7 +481,18 @@ GrantMessage = (
     | GrantPoll
     | CanGrant
 )
-Datagram = Ping | Ack | PingReq | Nack | Gossip | GrantMessage | ProbeRequest | ProbeReport
+SummaryMessage = SummaryRequest | SummaryPart
+Datagram = (
+    Ping
+    | Ack
+    | PingReq
+    | Nack
+    | Gossip
+    | GrantMessage
+    | ProbeRequest
+    | ProbeReport
+    | SummaryMessage
+)
 SyncMessage = SyncRequest | SyncResponse | ConsensusRequest | ConsensusResponse | KeyRevoked
 
 _encoder = msgspec.msgpack.Encoder()

@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-from copy import deepcopy
 from itertools import product
 from random import Random
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries
-from twisted.internet.task import deferLater
 
 from flip.alarms import AlarmCode
 from flip.consensus.history import RevisionHistory
-from flip.errors import RequestRefused, SyncFailed
-from flip.membership.sync import TIME_LIMIT, Sync
+from flip.errors import RequestRefused
+from flip.membership.sync import TIME_LIMIT
 from flip.monitoring.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import holdings, larger
-from tests.cluster.test_move import NOT_SERVED, START, UNKNOWN, CommandLineCase
+from tests.cluster.lagging import LaggingCase
+from tests.cluster.test_move import NOT_SERVED, START, UNKNOWN
 from tests.cluster.test_stand_ins import CHECK
 from tests.monitoring.test_status import ask
 from tests.reconfiguration.case import with_data
@@ -28,22 +27,7 @@ from tests.samples import sampled
 KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
 
 
-class LaggingNodeTests(CommandLineCase):
-    def black_hole(self, id="n2", *, total=False):
-        """Lose a node's TCP messages that carry a revision, or all of them; return the patch."""
-        round_trip = Sync._round_trip
-
-        async def lossy(sync, peer, message):
-            async def carry(one):
-                if id in (peer, sync._roster.me) and (total or getattr(one, "document", b"")):
-                    await deferLater(sync._clock, TIME_LIMIT)
-                    raise SyncFailed("(timeout)")
-                return one
-
-            return await carry(await round_trip(sync, peer, await carry(message)))
-
-        return self.patch(Sync, "_round_trip", lossy)
-
+class LaggingNodeTests(LaggingCase):
     def test_change_that_a_running_node_would_miss_needs_force(self):
         self.found()
         self.black_hole(total=True)
@@ -92,6 +76,7 @@ class LaggingNodeTests(CommandLineCase):
         assert_that(review, has_entries(refusals=[]))
 
     def test_unreadable_claims_are_not_reported_as_an_outage(self):
+        self.without_summaries()
         self.found()
         self.black_hole(total=True)
         self.commit(with_data(self.request("n0", "config")["file"], *KEPT))
@@ -120,11 +105,13 @@ class LaggingNodeTests(CommandLineCase):
         return left
 
     def test_leftovers_are_released_although_the_claims_of_peers_are_unreadable(self):
+        self.without_summaries()
         self.found()
         assert_that(self.restart_n2_without_tcp(), equal_to(START["n2"]))
         assert_that(holdings(self.world)["n2"], equal_to(set()))
 
     def test_leftovers_stay_only_if_no_peer_serves(self):
+        self.without_summaries()
         for all_unfit in ("stay", "release"):
             self.found(check=[CHECK], all_unfit=all_unfit)
             self.restart_n2_without_tcp("fail-check n0,n1")
@@ -133,6 +120,7 @@ class LaggingNodeTests(CommandLineCase):
 
     def lag(self, weights=(1, 1, 100), seconds=2 * ROLLOUT, **settings):
         """Commit a revision that the last node lacks, and that makes claims unreadable for it."""
+        self.without_summaries()
         self.found(len(weights), check=[CHECK], **settings)
         file = with_data(self.request("n0", "config")["file"], *KEPT)
         for server, weight in zip(file["servers"].values(), weights, strict=True):
@@ -151,14 +139,6 @@ class LaggingNodeTests(CommandLineCase):
     def set_hook_time(self, seconds):
         for machine in self.world.machines.values():
             machine.hook_time = Uniform(seconds, seconds)
-
-    def owners(self, datum):
-        return [id for id, data in holdings(self.world).items() if datum in data]
-
-    def during(self, fault, seconds, after=5):
-        now = self.world.now + 0.01
-        schedule_faults(self.world, [read(f"{fault}@{now:.3f}-{now + seconds:.3f}")])
-        self.world.run(seconds + after)
 
     def test_one_of_two_holders_waits_for_the_lagging_owner(self):
         self.lag()
@@ -305,20 +285,6 @@ class LaggingNodeTests(CommandLineCase):
             self.assertEqual(holdings(self.world), before)
         hole.restore()
 
-    def found(self, count=3, **settings):
-        self.file = larger(count, 6, **{"witness": {"ping": ["10.0.9.9"]}} if count == 2 else {})
-        self.file["cluster"]["system"]["ip"] |= settings
-        self.launch(deepcopy(self.file))
-        self.commit(self.file | {"ping_timeout": 1600})
-
-    def commit(self, file, seconds=30):
-        self.request("n0", "apply", file=file, force=True, timeout=120)
-        self.world.run(seconds)
-
-    def problems(self, id):
-        found = self.request(id, "status")["troubles"]
-        return {one["code"]: f"{one['text']}. {one['cure']}" for one in found}
-
     def expect_blocked(self, id, reason):
         self.assertEqual(self.on(id, "drain --wait"), NOT_SERVED)
         self.assertIn(reason, self.err.getvalue().splitlines()[-2])
@@ -428,11 +394,13 @@ class LaggingNodeTests(CommandLineCase):
             self.assertEqual(held["n1"] | held["n2"], {*KEPT, "d5"})
 
     def test_restarted_node_gets_the_outdated_data_list_from_any_peer(self):
+        self.without_summaries()
         self.found(delay=10000)
         self.patch(RevisionHistory, "keep", lambda *_: None)
         self.restart_without_its_tcp("n0")
 
     def test_restarted_nodes_find_the_outdated_data_list_in_their_revisions(self):
+        self.without_summaries()
         for begin in (self.found, self.start):  # n2 may also miss the first revision
             begin(delay=10000)
             self.world.run(10)

@@ -168,7 +168,7 @@ class ProblemTests(ClusterTestCase):
     def test_outdated_node_reports_that_it_waits_for_the_configuration(self) -> None:
         """Rule R7."""
         world = self.example_cluster()
-        newer = world.configure(system(data=[TWO, ONE, "192.168.0.3"]) | {"config_version": 1})
+        newer = world.configure(system(data=[ONE, "192.168.0.3"]) | {"config_version": 1})
         world["flip2"].kill()
         world["flip2"].start(world.configuration_of("flip2", newer))
         world.run(5)

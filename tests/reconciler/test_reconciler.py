@@ -294,6 +294,7 @@ class ConfigurationTests(ReconcilerTestCase):
 
     def test_node_serves_for_an_outdated_peer_until_it_catches_up(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
+        self.peers.publish("flip1", config_version=1)
         self.peers.publish("flip2", digest=OTHER)
         self.act()
         assert_that(self.hooks.take_started(), contains_inanyorder("alive a", "alive c"))
@@ -305,6 +306,7 @@ class ConfigurationTests(ReconcilerTestCase):
 
     def test_outdated_peer_keeps_its_assigned_resource(self) -> None:
         self.build(config(system(data="abc", remove_on_start=False), config_version=1))
+        self.peers.publish("flip1", config_version=1)
         self.peers.publish("flip2", {"ip": {"c": Phase.HELD}}, digest=OTHER)
         self.act()
         assert_that(self.hooks.take_started(), equal_to(["alive a"]))

@@ -20,7 +20,8 @@ class View:
         self.claims = {}
         self.behind = False
         self.version = 0
-        self.ranks = self
+        self.ranks = self.caretaking = self
+        self.received = None
         self.unreadable = set()
 
     def add_obstacle(self, obstacle, concerns, *, always=False):

@@ -25,6 +25,8 @@ from flip.wire.messages import (
     ProbeRequest,
     Record,
     Status,
+    SummaryPart,
+    SummaryRequest,
     SyncRequest,
     SyncResponse,
     Update,
@@ -92,6 +94,8 @@ datagrams = st.one_of(
     st.builds(CanGrant, incarnations, words, words, ids, updates),
     st.builds(ProbeRequest, incarnations, words, words, ids, incarnations, some, digests, updates),
     st.builds(ProbeReport, incarnations, words, words, digests, some, updates, st.booleans()),
+    st.builds(SummaryRequest, incarnations, words, words, incarnations, updates),
+    st.builds(SummaryPart, incarnations, words, words, digests, incarnations, digests, updates),
 )
 sync_messages = st.one_of(
     st.builds(SyncRequest, incarnations, words, updates, st.lists(digests, max_size=3).map(tuple)),

@@ -33,6 +33,8 @@ from flip.wire.messages import (
     ProbeRequest,
     Record,
     Status,
+    SummaryPart,
+    SummaryRequest,
     SyncMessage,
     SyncRequest,
     SyncResponse,
@@ -87,6 +89,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -96,6 +99,8 @@ class CodecTests(SynchronousTestCase):
             (PingReq(5, 9, 8, "b", (update,)), [3, 5, 9, 8, "b", raw]),
             (Nack(5, 9, 8, (update,)), [4, 5, 9, 8, raw]),
             (Gossip(5, 9, (update,)), [5, 5, 9, raw]),
+            (SummaryRequest(5, 9, 8, 7, (update,)), [21, 5, 9, 8, 7, raw]),
+            (SummaryPart(5, 9, 8, b"sum", 7, b"x", (update,)), [22, 5, 9, 8, b"sum", 7, b"x", raw]),
             (
                 GrantRequest(5, 9, 8, "ip", b"hash", 5000, points, (update,)),
                 [8, 5, 9, 8, "ip", b"hash", 5000, [["x", [7, 2]]], raw],
@@ -146,7 +151,23 @@ class RollingUpgradeTests(SynchronousTestCase):
         assert_that(decode_sync(pack([*unpack(encode(message)), *more])), equal_to(message))
 
     def test_extra_fields_in_updates_and_records_are_ignored(self) -> None:
-        record = [*BARE_RECORD, 0, b"", [], 2, b"", 0, 0, b"", 0, b"", b"", b"", {"new": "field"}]
+        record = [
+            *BARE_RECORD,
+            0,
+            b"",
+            [],
+            2,
+            b"",
+            0,
+            0,
+            b"",
+            0,
+            b"",
+            b"",
+            b"",
+            b"",
+            {"new": "field"},
+        ]
         update = ["a", record, None, 0, [], b"new", ["field"]]
         message = decode_datagram(pack([5, 5, 9, [update], "new field"]))
         expected = Record("a", 5, 6, Status.ACTIVE, 4, 3, b"config", protocol=2)
@@ -157,6 +178,7 @@ class RollingUpgradeTests(SynchronousTestCase):
         for changes in (
             {"standings": b"\0"},
             {"features": 1},
+            {"comparisons": bytes(8)},
             {"subnets": b"\x90"},
             {"files": bytes(8)},
             {"revision": 1},

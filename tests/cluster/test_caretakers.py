@@ -1,0 +1,334 @@
+"""An outdated node serves what is unchanged while no up-to-date server can (R7)."""
+
+import json
+from copy import deepcopy
+from itertools import product
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_key, not_
+
+from flip.reconciler import summary_exchange
+from flip.reconciler.alarms import ROLLOUT
+from flip.simulation.distributions import Uniform
+from flip.wire.claims import Phase
+from tests.cluster.case import SETTLING, holdings, larger
+from tests.cluster.lagging import LaggingCase
+from tests.cluster.test_stand_ins import CHECK
+from tests.reconfiguration.case import with_data, with_system
+
+DATA = {"d0", "d1", "d2", "d3"}
+SHARES = {"n0": {"d0", "d2"}, "n1": {"d1", "d3"}, "n2": set()}
+
+
+def two_servers(**settings):
+    """Return a file with the servers n0 and n1, and the arbiter n2."""
+    file = with_system(larger(3, len(DATA)), **settings)
+    file["servers"]["n2"]["systems"] = []
+    return file
+
+
+def later(file, version=1):
+    """Return a file that prevails, and has one more data point."""
+    data = file["cluster"]["system"]["ip"]["data"]
+    return with_data(file, *data, f"new{version}") | {"config_version": version}
+
+
+def with_server(file, id, **settings):
+    file = deepcopy(file)
+    file["servers"].setdefault(id, {}).update(settings)
+    return file
+
+
+class FilesCase(LaggingCase):
+    """Nodes that run different files, without TCP."""
+
+    def prepare(self, **files):
+        self.world = self.cluster(files["n0"])
+        self.world.network.udp_only = True
+        self.files = files
+
+    def start_nodes(self, *ids):
+        for id in ids:
+            base = self.world.configure(self.files[id])
+            self.world[id].start(self.world.configuration_of(id, base))
+
+    def run_files(self, **files):
+        self.prepare(**files)
+        self.start_nodes(*files)
+        self.world.run(SETTLING)
+
+    def served(self):
+        return set().union(*holdings(self.world).values())
+
+    def claims(self, id):
+        return self.world[id].running_node.parts.reconciler.claims().get("ip", {})
+
+    def alarm(self, id):
+        return self.world[id].running_node.parts.reconciler.config_mismatch.alarm
+
+    def expect_rest(self):
+        began = self.world.now
+        self.world.run(SETTLING)
+        assert_that(self.hooks_since(began), empty())
+
+
+class NewerArbiterTests(FilesCase):
+    def beside_arbiter(self, change=lambda file: file, **settings):
+        file = two_servers(**settings)
+        self.run_files(n0=file, n1=file, n2=later(change(file)))
+
+    def test_servers_share_and_fail_over_as_usual(self):
+        self.beside_arbiter()
+        assert_that(holdings(self.world), equal_to(SHARES))
+        self.expect_rest()
+        self.fault("reboot n0")
+        assert_that(holdings(self.world), has_entries(n1=DATA))
+        self.start_nodes("n0")
+        self.await_holdings(self.world, SHARES)
+
+    def test_exclusive_and_replicated_systems_are_served(self):
+        self.beside_arbiter(exclusive=True)
+        assert_that(holdings(self.world), equal_to(SHARES))
+        self.beside_arbiter(type="replicate")
+        assert_that(holdings(self.world), has_entries(n0=DATA, n1=DATA))
+
+    def test_drain_hands_over_to_a_partner(self):
+        self.beside_arbiter()
+        self.world["n0"].hook_time = Uniform(2, 2)
+        self.world["n0"].node.parts.reconciler.failback.drain()
+        self.world.run(1)
+        progress = self.request("n0", "drain-progress", systems=None, waited=1)
+        assert_that(progress, has_entries(state="moving"))
+        self.await_holdings(self.world, {"n0": set(), "n1": DATA, "n2": set()})
+
+    def test_failback_policy_is_followed(self):
+        self.beside_arbiter(failback="manual")
+        self.fault("reboot n0")
+        self.start_nodes("n0")
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), has_entries(n1=DATA))
+
+    def test_caretaker_that_returned_first_keeps_its_share(self):
+        self.beside_arbiter(failback="manual", check=[CHECK], all_unfit="release")
+        self.during("fail-check n0,n1", 3)
+        self.expect_rest()
+        for id in ("n0", "n1"):
+            state = self.world[id].node.parts.reconciler.failback.states["ip"]
+            assert_that(state.stage.name, not_(equal_to("RETURNING")))
+        assert_that(self.served(), equal_to(DATA))
+
+    def test_only_unchanged_data_points_are_acquired(self):
+        changed = {"id": "d2", "config": {"port": 1}}
+        self.beside_arbiter(lambda file: with_data(file, "d0", "d1", changed))
+        assert_that(self.served(), equal_to({"d0", "d1"}))
+
+    def test_change_that_the_digest_omits_is_noticed(self):
+        self.beside_arbiter(lambda file: with_system(file, config={"interface": "eth1"}))
+        assert_that(self.served(), empty())
+
+    def test_server_that_may_not_serve_is_passed_over(self):
+        for settings in ({"systems": []}, {"config": {"interface": "eth1"}}):
+            self.beside_arbiter(lambda file, found=settings: with_server(file, "n0", **found))
+            assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
+            self.expect_rest()
+
+    def test_server_of_an_earlier_release_is_passed_over(self):
+        file = two_servers()
+        self.prepare(n0=file, n1=file, n2=later(file))
+        earlier = self.without_summaries()
+        self.start_nodes("n0")
+        earlier.restore()
+        self.world["n0"].node.parts.membership.protocol.answers.pop(summary_exchange.SummaryPart)
+        self.start_nodes("n1", "n2")
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
+        assert_that(self.alarm("n2"), contains_string("flip on n0 is too old"))
+        self.expect_rest()
+
+    def test_holder_that_may_not_acquire_gives_way_when_it_breaks(self):
+        file = two_servers(check=[CHECK])
+        self.run_files(n0=file, n1=file, n2=file)
+        self.files["n2"] = later(with_server(file, "n0", systems=[]))
+        self.world["n2"].kill()
+        self.start_nodes("n2")
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), equal_to(SHARES))
+        self.fault("fail-check n0")
+        assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
+
+    def test_arbiter_of_an_earlier_release_blocks_and_health_says_why(self):
+        self.without_summaries()
+        self.beside_arbiter()
+        assert_that(self.served(), empty())
+        assert_that(self.alarm("n0"), contains_string("flip on n2 is too old"))
+
+    def test_unknown_server_may_hold_anything(self):
+        added = {"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
+        file = two_servers()
+        self.prepare(n0=file, n1=file, n2=later(with_server(file, "n3", **added)))
+        self.world.network.udp_only = False
+        self.start_nodes("n0", "n1", "n2")
+        self.world.run(SETTLING)
+        assert_that(self.served(), empty())
+        assert_that(self.alarm("n0"), contains_string("does not know n3"))
+
+    def test_arbiter_that_restarts_with_other_hooks_is_asked_again(self):
+        self.beside_arbiter()
+        self.files["n2"] = with_system(self.files["n2"], config={"interface": "eth1"})
+        self.world["n2"].kill()
+        self.start_nodes("n2")
+        self.world.run(1)
+        self.fault("reboot n0")
+        assert_that(holdings(self.world), has_entries(n1=SHARES["n1"]))
+
+    def test_summary_of_a_superseded_configuration_does_not_count(self):
+        self.beside_arbiter()
+        self.world["n2"].node.parts.membership.protocol.answers.pop(summary_exchange.SummaryRequest)
+        self.world.reload("n2", self.world.configure(later(with_data(self.files["n2"], "d1"), 2)))
+        self.fault("reboot n0")
+        assert_that(holdings(self.world), has_entries(n1=SHARES["n1"]))
+        assert_that(self.alarm("n1"), contains_string("n2 does not answer"))
+
+    def test_summary_arrives_in_parts_despite_loss(self):
+        self.patch(summary_exchange, "LARGEST_PART", 8)
+        file = two_servers()
+        self.prepare(n0=file, n1=file, n2=later(file))
+        self.fault("loss 20%", 0)
+        self.start_nodes(*self.files)
+        self.await_holdings(self.world, SHARES, 60)
+
+    def test_summary_beyond_the_limit_is_refused(self):
+        self.patch(summary_exchange, "LARGEST_SUMMARY", 10)
+        file = two_servers()
+        self.prepare(n0=file, n1=file, n2=later(file))
+        self.start_nodes(*self.files)
+        self.world.run_until(lambda: "too many data points" in self.alarm("n0"), SETTLING)
+        assert_that(self.served(), empty())
+
+    def test_verdict_counts_a_standby_that_would_serve_everything(self):
+        file = two_servers()
+        reordered = with_server(file, "n1", priority=1) | {"config_version": 1}
+        self.run_files(n0=file, n1=file, n2=reordered)
+        assert_that(self.problems("n2"), not_(has_key("no-standby")))
+        self.beside_arbiter()
+        assert_that(self.problems("n0"), has_key("no-standby"))
+
+
+class NewerServerTests(FilesCase):
+    """n0 and the arbiter are up to date, and n1 is not."""
+
+    def beside_server(self, **settings):
+        file = two_servers(check=[CHECK], **settings)
+        self.run_files(n0=later(file), n1=file, n2=later(file))
+
+    def test_server_that_can_serve_prevails_even_if_it_is_drained(self):
+        self.beside_server()
+        self.fault("drain n0")
+        assert_that(holdings(self.world), has_entries(n0=DATA | {"new1"}, n1=set()))
+        assert_that(self.claims("n1"), empty())
+
+    def test_broken_server_gives_way_and_takes_its_share_back(self):
+        for exclusive in (False, True):
+            self.beside_server(exclusive=exclusive)
+            self.world.run(1)
+            self.during("fail-check n0", 30, after=-SETTLING)
+            assert_that(holdings(self.world), has_entries(n0={"new1"}, n1=DATA))
+            self.world.run(2 * SETTLING)
+            assert_that(holdings(self.world), has_entries(n0={"d0", "d2", "new1"}))
+
+    def test_broken_server_keeps_its_resources_if_the_outdated_one_is_broken_too(self):
+        self.beside_server()
+        self.fault("fail-check n1")
+        self.fault("fail-check n0")
+        assert_that(holdings(self.world), has_entries(n0=DATA | {"new1"}))
+        assert_that(self.claims("n1"), empty())
+
+    def test_broken_server_of_an_earlier_release_is_not_asked_to_give_way(self):
+        file = two_servers(check=[CHECK])
+        self.prepare(n0=later(file), n1=file, n2=later(file))
+        self.world.network.udp_only = False
+        earlier = self.without_summaries()
+        self.start_nodes("n0")
+        earlier.restore()
+        self.start_nodes("n1", "n2")
+        self.world.run(SETTLING)
+        self.fault("fail-check n0")
+        assert_that(self.claims("n1"), empty())
+        self.fault("reboot n0")
+        assert_that(holdings(self.world), has_entries(n1=DATA))
+
+    def test_stopped_server_hands_over(self):
+        self.beside_server()
+        self.fault("leave n0", 2)
+        assert_that(holdings(self.world), has_entries(n1=DATA))
+
+    def test_caretaker_consults_its_peers_before_it_acquires(self):
+        self.beside_server()
+        self.world["n0"].reboot()
+        self.world.run_until(lambda: Phase.TAKING in self.claims("n1").values(), SETTLING)
+        holding = self.world["n1"].node.parts.reconciler.systems["ip"].holdings["d0"]
+        assert_that(holding.started, equal_to(False))
+
+    def test_peer_with_the_same_digest_and_a_lower_version_is_stood_in_for(self):
+        """A third file outranks that peer, so it leaves everything to the up-to-date server."""
+        file = two_servers()
+        self.run_files(n0=file | {"config_version": 2}, n1=file, n2=later(file))
+        assert_that(holdings(self.world), has_entries(n0=DATA))
+
+
+class ThreeFilesTests(FilesCase):
+    def test_holder_under_a_former_name_is_awaited(self):
+        """The arbiter's file has taken back the rename that n1 still runs."""
+        file = two_servers(type="failover")
+        renamed = json.loads(json.dumps(file).replace('["ip"]', '["web"]'))
+        renamed["cluster"]["system"] = {"web": file["cluster"]["system"]["ip"]}
+        renamed |= {"config_version": 1}
+        self.prepare(n0=file, n1=renamed, n2=renamed)
+        self.start_nodes("n1", "n2")
+        self.world.run(SETTLING)
+        assert_that(self.world["n1"].held("web"), equal_to(DATA))
+        self.world.reload("n2", self.world.configure(later(file, 2)))
+        self.start_nodes("n0")
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), has_entries(n0=set()))
+        self.fault("leave n1")
+        assert_that(holdings(self.world), has_entries(n0=DATA))
+
+    def test_outdated_nodes_with_different_files_come_to_rest(self):
+        for lower, type in product(("n0", "n1"), ("shard", "failover")):
+            file = two_servers(type=type)
+            files = {"n0": later(file), "n1": later(file), lower: file}
+            self.run_files(**files, n2=later(file, 2))
+            assert_that(self.served(), equal_to(DATA))
+            self.expect_rest()
+
+
+class LaggingRevisionTests(LaggingCase):
+    """n1 cannot fetch a revision that n0 and the arbiter run."""
+
+    def lag(self, seconds, **settings):
+        file = two_servers(**settings)
+        self.launch(file)
+        self.commit(file | {"ping_timeout": 1600}, 5)
+        self.hole = self.black_hole("n1", total=True)
+        self.commit(with_data(file, "d0", "d1", "d2"), seconds)
+
+    def test_takes_over_what_is_unchanged_after_a_power_failure(self):
+        """The owner fails before or after the time for a rollout ends."""
+        for seconds, settings in ((0.5, {}), (2 * ROLLOUT, {"exclusive": True, "lease": 6000})):
+            self.lag(seconds, **settings)
+            self.fault("reboot n0", 9)
+            assert_that(holdings(self.world)["n1"] - {"d3"}, equal_to({"d0", "d1", "d2"}))
+            self.hole.restore()
+
+    def test_ordinary_rollout_sends_no_summary(self):
+        self.patch(summary_exchange.SummaryFetcher, "_begin", lambda *_: self.fail("fetched"))
+        file = two_servers()
+        self.launch(file)
+        self.commit(file | {"ping_timeout": 1600}, 5)
+        self.commit(with_data(file, "d0", "new"), 5)
+        assert_that(self.owners("new"), not_(empty()))
+
+    def test_readable_claims_turn_doubt_into_an_outage(self):
+        self.lag(2 * ROLLOUT, check=[CHECK], all_unfit="release")
+        self.fault("fail-check n0,n1")
+        assert_that(self.problems("n1")["unserved"], contains_string("no node serves"))
