@@ -47,6 +47,7 @@ class StackClient:
     def __init__(self, stack: Stack, clock: IReactorTime) -> None:
         self._stack = stack
         self._addresses: dict[Address, Assigned] = {}
+        self._places: dict[str, dict[Address, None]] = {}  # the same addresses in order, by IP
         self._links: dict[str, Link] = {}
         self._notifier = ChangeNotifier(clock, TimeSlicer(clock), self._addresses, self._links)
         self._pending: dict[Deferred[_Results], tuple[_Results, int]] = {}
@@ -57,6 +58,8 @@ class StackClient:
         self._stack.watch(self)
         self._running = True
         self._addresses.update(self._stack.dump())
+        for address in self._addresses:
+            self._places.setdefault(address.ip, {})[address] = None
         self._links.update(self._stack.links)
         self._notifier.open()
         started: Deferred[None] = Deferred()
@@ -110,7 +113,7 @@ class StackClient:
         return self._addresses
 
     def places(self, ip: str) -> Collection[Address]:
-        return [address for address in self._addresses if address.ip == ip]
+        return list(self._places.get(ip, ()))
 
     def links(self) -> Mapping[str, Link]:
         return self._links
@@ -224,8 +227,10 @@ class StackClient:
     def _learn(self, address: Address, assigned: Assigned | None) -> None:
         if assigned is None:
             self._addresses.pop(address, None)
+            self._places.get(address.ip, {}).pop(address, None)
         else:
             self._addresses[address] = assigned
+            self._places.setdefault(address.ip, {})[address] = None
         self._notifier.touched(address)
 
     def _learn_link(self, name: str, link: Link | None) -> None:
