@@ -4,19 +4,23 @@ Such claims are sent by name while they fit a datagram, because every node can r
 peers would have to fetch each update over TCP, and could acquire nothing in the meantime (R2). They
 then become bitmaps over a former list: that of the earlier configuration, which the peers have
 already, or else a list of the names, which they fetch once.
+
+A renamed system does not wait until its names are too long. Bitmaps cost less CPU, and peers need
+the same list for the claims under the new name anyway.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 
 from flip.membership.roster import Claims, Roster
-from flip.wire.claims import DataList, encode_claims, unlisted
+from flip.wire.claims import DataList, Phase, encode_claims, unlisted
 from flip.wire.messages import FORMER_LISTS
 
 Lists = Mapping[str, tuple[str, ...]]  # by system
 
 MOST_NAMES = 1000  # more are not tried: compressed, even consecutive addresses exceed a datagram
+MOST_RENAMED = 20  # names that are sent although their list is still configured
 
 
 class ClaimEncoder:
@@ -55,7 +59,8 @@ class ClaimEncoder:
         """Return the body for `claims`, and give the roster the lists that it refers to."""
         self._assumed_support = None
         leftovers = unlisted(claims, self._data)
-        if sum(map(len, leftovers.values())) <= MOST_NAMES:
+        renamed = all(self._is_renamed(system, names) for system, names in leftovers.items())
+        if sum(map(len, leftovers.values())) <= (MOST_RENAMED if renamed else MOST_NAMES):
             body = encode_claims(claims, self._data)
             if not leftovers or self._fits(body):
                 return body
@@ -66,10 +71,15 @@ class ClaimEncoder:
         self._roster.lists.update((listed.digest, listed.points) for listed in former.values())
         return encode_claims(claims, self._data, former)
 
-    def _covering(self, system: str, names: Collection[str]) -> DataList:
+    def _is_renamed(self, system: str, names: Mapping[str, Phase]) -> bool:
+        """Return whether a system's former list is still configured, and has all of `names`."""
+        former = self._former.get(system)
+        return former is not None and former.points in self._data.values() and former.covers(names)
+
+    def _covering(self, system: str, names: Mapping[str, Phase]) -> DataList:
         """Return a list with all of `names`, if possible the one that the peers have."""
         former = self._former.get(system)
-        if former is None or not all(map(former.place.__contains__, names)):
+        if former is None or not former.covers(names):
             former = self._former[system] = DataList.of(tuple(sorted(names)))
         return former
 

@@ -68,7 +68,7 @@ class ResourceTable:
     @property
     def held(self) -> int:
         """The number of configured data points that this node holds."""
-        return self.claims().bits.get(Phase.HELD, 0).bit_count()
+        return self.claims().bits.get(Phase.HELD, 0).bit_count() if self.system.data else 0
 
     def remember(
         self, recorded: Iterable[Held], *, complete: bool, adopt: bool = False
@@ -167,7 +167,8 @@ class ResourceTable:
         self.hooks = hooks
         self._config = as_json(system.config)
         self._down = hooks["down"].recorded or self._down
-        self._claims = Phases(system.data).amended(self._claims)
+        if system.data:  # an emptied system keeps its bitmaps, which are cheaper than names
+            self._claims = Phases(system.data).amended(self._claims)
         for datum, record in records.items():
             holding = self.holdings[datum]
             change = self._compare(record, holding.outdated, same_hooks=same_hooks)

@@ -72,6 +72,10 @@ class DataList:
         """Return the list of these data points."""
         return _index(points)
 
+    def covers(self, phases: Mapping[str, Phase]) -> bool:
+        """Return whether the list has every data point of these claims."""
+        return _is_listed(phases, self.points) or phases.keys() <= self.place.keys()
+
 
 class Phases(dict[str, Phase]):
     """The claims of one system, by data point and as bitmaps; treated as immutable once built.
@@ -123,12 +127,15 @@ def differing(
 
     :param phases: changes that involve none of these may be omitted.
     """
+    if old is new:
+        return []
     if isinstance(new, Phases) and not old:
         old = Phases(new.points)
     if isinstance(old, Phases) and isinstance(new, Phases) and old.points is new.points:
         toggled = reduce(or_, (old.bits.get(one, 0) ^ new.bits.get(one, 0) for one in phases))
         found = _marked(new.points, toggled)
-        return list(dict.fromkeys(found + differing(old.named, new.named)))
+        named = sorted(datum for datum, _ in old.named.items() ^ new.named.items())
+        return list(dict.fromkeys(found + named))
     both = {**old, **new}
     return list(compress(both, map(is_not, map(old.get, both), map(new.get, both))))
 
@@ -153,7 +160,7 @@ def claims_hash(body: bytes) -> bytes:
 
 def unlisted(claims: Claims, data: Mapping[str, Sequence[str]]) -> Claims:
     """Return the claims on data points that `data` does not list, by system."""
-    named = {name: _over(phases, data.get(name, ())).named for name, phases in claims.items()}
+    named = {name: _split(phases, data.get(name, ()))[1] for name, phases in claims.items()}
     return {system: phases for system, phases in named.items() if phases}
 
 
@@ -171,13 +178,13 @@ def encode_claims(
     for system, phases in sorted(claims.items()):
         if phases:
             points = tuple(data.get(system, ()))
-            split = _over(phases, points)
-            listed = _index(points).digest, _bitmaps(split.bits)
+            bits, named = _split(phases, points)
+            listed = _index(points).digest, _bitmaps(bits)
             if former and system in former:
-                bits = _bits(split.named, former[system].points)
-                body[system] = (*listed, {}, former[system].digest, _bitmaps(bits))
+                former_bits = _bits(named, former[system].points)
+                body[system] = (*listed, {}, former[system].digest, _bitmaps(former_bits))
             else:
-                body[system] = (*listed, _names(split.named))
+                body[system] = (*listed, _names(named))
     return _encoder.encode(body) if body else b""
 
 
@@ -219,15 +226,22 @@ def decode_claims(
     if missing:
         raise UnreadableClaims(tuple(sorted(missing)))
     return {
-        system: _join(
-            system,
-            entry.bitmaps,
-            _leftovers(system, entry, lists.get(entry.former_digest, ())),
-            lists.get(entry.digest, ()),
-            (before or {}).get(system),
-        )
+        system: _read(system, entry, lists, (before or {}).get(system))
         for system, entry in decoded.items()
     }
+
+
+def _read(
+    system: str,
+    entry: _Entry,
+    lists: Mapping[bytes, Sequence[str]],
+    before: Mapping[str, Phase] | None,
+) -> Phases:
+    former = lists.get(entry.former_digest, ())
+    if entry.former_bitmaps and not entry.bitmaps:  # as for an emptied system: this is incremental
+        return _join(system, entry.former_bitmaps, entry.names, former, before)
+    leftovers = _leftovers(system, entry, former)
+    return _join(system, entry.bitmaps, leftovers, lists.get(entry.digest, ()), before)
 
 
 def _digests(body: _Body) -> frozenset[bytes]:
@@ -266,15 +280,25 @@ def _index(points: tuple[str, ...]) -> DataList:
     return DataList(points, data_digest(points), {datum: at for at, datum in enumerate(points)})
 
 
-def _over(phases: Mapping[str, Phase], points: Sequence[str]) -> Phases:
-    """Return the same claims, with bitmaps over `points`."""
-    points = tuple(points)
-    if isinstance(phases, Phases) and (phases.points is points or phases.points == points):
-        return phases
-    return Phases(points).amended(phases)
+def _split(
+    phases: Mapping[str, Phase], points: Sequence[str]
+) -> tuple[Mapping[Phase, int], Mapping[str, Phase]]:
+    """Return the bitmaps of the claims on `points`, and the other claims."""
+    if not points:
+        return {}, phases
+    if not isinstance(phases, Phases) or phases.points != points:
+        phases = Phases(points).amended(phases)
+    return phases.bits, phases.named
+
+
+def _is_listed(phases: Mapping[str, Phase], points: Sequence[str]) -> bool:
+    """Return whether claims consist of nothing but bitmaps over `points`."""
+    return isinstance(phases, Phases) and not phases.named and phases.points == points
 
 
 def _bits(phases: Mapping[str, Phase], points: Sequence[str]) -> dict[Phase, int]:
+    if isinstance(phases, Phases) and _is_listed(phases, points):
+        return phases.bits
     codes = bytes(map(phases.get, reversed(points), repeat(0)))
     return {phase: int(codes.translate(_DIGITS[phase]), 2) for phase in _PHASES if phase in codes}
 

@@ -21,6 +21,7 @@ def releasing(jobs):
 
 class EncodingTests(SynchronousTestCase):
     def setUp(self):
+        self.room = ROOM
         self.roster = Roster("a", "abc", 2, {data_digest(JOBS): JOBS})
         self.own = OwnRecord(
             self.roster,
@@ -29,7 +30,7 @@ class EncodingTests(SynchronousTestCase):
             published=lambda concerned: None,
             raised=lambda incarnation, voters: None,
             duplicate_found=lambda later: None,
-            fits=lambda update: len(update.claims) <= ROOM,
+            fits=lambda update: len(update.claims) <= self.room,
         )
         self.start("b")
         self.own.switch({}, b"second", 2)
@@ -45,6 +46,13 @@ class EncodingTests(SynchronousTestCase):
     def test_names_that_fit_need_no_list(self):
         self.start("c")
         assert_that(list_digests(self.publish(releasing(JOBS[:5]))), has_length(0))
+
+    def test_renamed_system_uses_its_list_although_the_names_fit(self):
+        self.start("c")
+        self.room = 10_000
+        assert_that(list_digests(self.publish(releasing(JOBS))), has_length(0))
+        self.own.switch({"renamed": JOBS}, b"third", 3)
+        assert_that(list_digests(self.publish(releasing(JOBS))), equal_to({data_digest(JOBS)}))
 
     def test_list_of_the_earlier_configuration_outlasts_further_changes(self):
         self.start("c")
