@@ -99,6 +99,7 @@ class ClusterView:
         self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
         self._reserved: set[str] = set()
         self._obstacles: list[tuple[Obstacle, Callable[[str], bool], bool]] = []
+        self._claim_observers: list[Callable[[str, list[str]], None]] = []
         self._configure(config)
 
     def _configure(self, config: Config) -> None:
@@ -159,6 +160,10 @@ class ClusterView:
         :param always: also apply it to replicated systems, where peers' claims never conflict.
         """
         self._obstacles.append((obstacle, concerns, always))
+
+    def on_claims_changed(self, observer: Callable[[str, list[str]], None]) -> None:
+        """Call `observer` with a system and the data points on which a peer's claim has changed."""
+        self._claim_observers.append(observer)
 
     def reserve(self, system: str, reserved: bool) -> None:
         """Set whether all peers count as excluded from a system, whatever they advertise."""
@@ -233,6 +238,8 @@ class ClusterView:
                 index[datum].pop(id, None)
                 if not index[datum]:
                     del index[datum]
+        for observer in self._claim_observers:
+            observer(system, data)
 
     def eligibility_states(self, system: str) -> Mapping[str, EligibilityState]:
         """Return the eligibility state of each node of a system that is present and staying."""
@@ -427,6 +434,10 @@ class ClusterView:
                 if self._roster.present(id):
                     found[id] = max(phase, found.get(id) or phase, key=STRENGTH.index)
         return found | self._unknown_claims(system) if self._unknown else found
+
+    def absent(self) -> frozenset[str]:
+        """Return the members that are down or have left."""
+        return frozenset(self._roster.absent)
 
     def unknown(self) -> set[str]:
         """Return the present peers whose claims are unknown."""

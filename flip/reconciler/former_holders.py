@@ -17,13 +17,13 @@ from flip.config import Config
 from flip.config.resources import ResourceSlot, exclusive_slots, slots
 from flip.journal.journal import Journal
 from flip.log import Logger
-from flip.membership.roster import Change
+from flip.membership.roster import Change, Claims
 from flip.process.memories import Memory
 from flip.reconciler.cluster_view import Point, by_system
 from flip.reconciler.membership import ClusterMembership
-from flip.wire.claims import Phase
+from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import EligibilityState, eligibility_state
-from flip.wire.messages import Status
+from flip.wire.messages import Record, Status
 
 REACTION = 1.0  # seconds within which an active node that applies a change publishes its releases
 
@@ -65,6 +65,9 @@ class FormerHolders:
         self._journal = journal
         self._holders: dict[str, FormerHolder] = {}
         self._waits: dict[Point, set[ResourceSlot]] = {}  # the former slots of exclusive points
+        self._slots: dict[Point, set[ResourceSlot]] = {}  # the possible ones, by former data point
+        # By holder, the claims and the renewed phases that its `claimed` was last reduced with.
+        self._examined: dict[str, tuple[Claims, tuple[Phase | None, ...]]] = {}
         for id, *slot in journal.unleased:
             if id in self._roster.others:
                 holder = self._holders.setdefault(id, FormerHolder())
@@ -86,6 +89,7 @@ class FormerHolders:
         before, self._config = self._config, config
         if config.digest == before.digest:
             return
+        self._examined = {}
         ended = _ended(before, config)
         exclusive = _exclusive(before) if ended or self._holders else set()
         former, self._holders = self._holders, {}
@@ -121,8 +125,9 @@ class FormerHolders:
         id = change.member
         if not self._holders:
             return []
-        before = {id: holder.claimed for id, holder in self._holders.items()}
-        if id in before:
+        awaited = self._holders if self._waits else {}
+        before = {id: holder.claimed for id, holder in awaited.items()}
+        if id in self._holders:
             self._update(id)
         self._follow_leases()
         dropped = set[ResourceSlot]().union(*(before[one] - self._claimed(one) for one in before))
@@ -204,11 +209,27 @@ class FormerHolders:
         elif claims is not None and not self._follows(id):
             holder.claimed = {one for one in holder.possible if _phase(claims, one) is not None}
             holder.since = None
+            self._examined.pop(id, None)
         elif claims is not None:
             renewed = (None, Phase.TAKING, *self._renewed_phases(id, holder))
-            holder.claimed = {one for one in holder.claimed if _phase(claims, one) not in renewed}
+            due = self._due(id, claims, renewed)
+            released = {slot for slot in due if _phase(claims, slot) in renewed}
+            holder.claimed = holder.claimed - released
+            self._examined[id] = claims, renewed
             if not holder.claimed:
                 del self._holders[id]
+
+    def _due(self, id: str, claims: Claims, renewed: tuple[Phase | None, ...]) -> set[ResourceSlot]:
+        """Return the slots that a holder may have released since it was last examined."""
+        before, renewed_before = self._examined.get(id, ({}, ()))
+        if renewed != renewed_before:
+            return self._holders[id].claimed
+        return {
+            slot
+            for system, phases in before.items()
+            for datum in differing(phases, claims.get(system, {}))
+            for slot in self._slots.get((system, datum), ())
+        }
 
     def _renewed_phases(self, id: str, holder: FormerHolder) -> tuple[Phase, ...]:
         """Return `HELD` if the peer has had time to begin its releases, so that its holds are new.
@@ -218,10 +239,8 @@ class FormerHolders:
         reaches this node after it has lost contact with the peer.
         """
         record = self._roster[id].record
-        systems = {one.system for one in holder.claimed}
-        unknown = any(
-            eligibility_state(record, name) is EligibilityState.UNKNOWN for name in systems
-        )
+        unchecked = _unchecked_systems(record)
+        unknown = bool(unchecked) and any(slot.system in unchecked for slot in holder.claimed)
         answered = self._tracker.last_direct_ack.get(id, -math.inf)
         renewed = holder.since is not None and answered > holder.since + REACTION
         if record is not None and self._tracker.reachable.get(id):
@@ -236,9 +255,12 @@ class FormerHolders:
 
     def _index(self) -> None:
         formers: dict[str, set[ResourceSlot]] = {}
-        for holder in self._holders.values():
-            for one in holder.possible:
-                formers.setdefault(one.resource, set()).add(one)
+        self._slots = {}
+        self._examined = {}
+        possible = (holder.possible for holder in self._holders.values())
+        for slot in set[ResourceSlot]().union(*possible):
+            formers.setdefault(slot.resource, set()).add(slot)
+            self._slots.setdefault(slot[1:], set()).add(slot)
         self._waits = {}
         for one in sorted(exclusive_slots(self._config.systems)) if formers else ():
             if one.resource in formers:
@@ -255,6 +277,12 @@ def _ended(before: Config, after: Config) -> dict[str, set[ResourceSlot]]:
             if ended := set(slots(system)).difference(kept):
                 found[name] = ended
     return found
+
+
+def _unchecked_systems(record: Record | None) -> set[str]:
+    """Return the systems for which a peer does not know its health yet."""
+    names = () if record is None else record.ineligible
+    return {name for name in names if eligibility_state(record, name) is EligibilityState.UNKNOWN}
 
 
 def _exclusive(config: Config) -> set[str]:

@@ -44,6 +44,7 @@ class OrphanedResources:
 
     :ivar errors: the last error of each data point whose release is failing.
     :ivar hook_began: when the running hook started; None while none runs.
+    :ivar dropped: the data points whose claims were dropped, until `Overlap` has noted them.
     """
 
     def __init__(
@@ -57,6 +58,7 @@ class OrphanedResources:
     ) -> None:
         self.errors: dict[Point, str] = {}
         self.hook_began: float | None = None
+        self.dropped: list[Point] = []
         self._me = me
         self._clock = clock
         self._journal = journal
@@ -131,6 +133,7 @@ class OrphanedResources:
     def drop(self, point: Point) -> None:
         """Drop a claim, either after `down` succeeded or by operator request."""
         del self._left[point]
+        self.dropped.append(point)
         self.errors.pop(point, None)
         self._journal.forget(*point)
         self._scheduler.ask()

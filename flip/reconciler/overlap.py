@@ -18,6 +18,7 @@ from flip.reconciler.cluster_view import Point
 from flip.reconciler.orphaned import OrphanedResources
 from flip.reconciler.replacements import Hooks
 from flip.reconciler.system import SystemReconciler
+from flip.reconciler.waiting_points import WaitingPoints
 from flip.wire.claims import Phase
 
 
@@ -34,7 +35,9 @@ class Overlap:
         self._systems = systems
         self._orphaned = orphaned
         self._hooks = hooks
-        self._waiting: dict[Point, list[Point]] = {}
+        self._waiting: WaitingPoints[Point] = WaitingPoints()
+        self._released: set[Point] = set()  # since the last call of `mark`
+        self._examined = False  # whether `mark` has seen all waiting data points
         self._groups: list[Held] = []  # as recorded, possibly under an earlier configuration
 
     def remember(self, held: Iterable[Held]) -> dict[str, list[Held]]:
@@ -56,6 +59,7 @@ class Overlap:
 
     def _remember(self, recorded: Sequence[Held]) -> None:
         """Make each data point wait for the departed records that have one of its resources."""
+        self._examined = False
         self._groups = [held for held in recorded if held.members != (held.datum,)]
         formers: dict[str, list[Held]] = {}
         for held in filter(self._has_departed, recorded):
@@ -68,7 +72,7 @@ class Overlap:
                 for held in formers.get(slot.resource, ()):
                     if self._would_undo(held, name, slot.datum):
                         former = held.system, held.datum
-                        self._waiting.setdefault((name, slot.datum), []).append(former)
+                        self._waiting.add((name, slot.datum), former)
                         reconciler.overlapped.add(slot.datum)
 
     def _has_departed(self, held: Held) -> bool:
@@ -93,7 +97,7 @@ class Overlap:
     def switch(self, hooks: Hooks) -> None:
         """Recompute the overlaps after the reconcilers have applied a new configuration."""
         self._hooks = hooks
-        self._waiting.clear()
+        self._waiting = WaitingPoints()
         for reconciler in self._systems.values():
             reconciler.overlapped.clear()
         outdated = (
@@ -116,20 +120,31 @@ class Overlap:
 
     def concerns(self, system: str) -> bool:
         """Return whether any data point of a system may be blocked."""
-        return any(name == system for name, _ in self._waiting)
+        return self._waiting.concerns(system)
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point is blocked, or None if it is not."""
-        for former in self._waiting.get((system, datum), ()):
+        for former in self._waiting.formers((system, datum)):
             if self._is_left(former):
                 return f"this node must first release {former[1]} from an earlier configuration"
         return None
 
+    def note_releases(self) -> None:
+        """Note the dropped claims for the next `mark`, before the reconcilers forget them."""
+        for name, reconciler in self._systems.items():
+            self._released.update((name, datum) for datum in reconciler.dropped)
+        self._released.update(self._orphaned.dropped)
+        self._orphaned.dropped.clear()
+
     def mark(self) -> None:
         """Queue the data points that are no longer blocked for a decision."""
-        for system, datum in list(self._waiting):
+        self.note_releases()
+        due = self._waiting.dependents(self._released) if self._examined else list(self._waiting)
+        self._released.clear()
+        self._examined = True
+        for system, datum in due:
             if self.obstacle(system, datum) is None:
-                del self._waiting[system, datum]
+                self._waiting.remove((system, datum))
                 self._systems[system].overlapped.discard(datum)
                 self._systems[system].mark((datum,))
 

@@ -543,6 +543,7 @@ class Reconciler:
             for datum in system.dropped
             if (owner := system.placement.next_owner(datum)) is not None
         }
+        self._overlap.note_releases()
         for system in self.systems.values():
             system.dropped.clear()
         claims = self._overlap.with_members(self.claims())

@@ -10,12 +10,14 @@ change would yield to them (R7).
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import repeat
 
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.config.resources import ResourceSlot, changed_slots, resource_of, slots, unit_resource
 from flip.reconciler.cluster_view import ClusterView, Point
 from flip.reconciler.system import SystemReconciler
+from flip.reconciler.waiting_points import WaitingPoints
 from flip.wire.claims import Phase
 
 
@@ -29,11 +31,15 @@ class Succession:
         self._systems = systems
         self._cluster_view = cluster_view
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
-        self._blocked: dict[Point, set[ResourceSlot]] = {}
+        self._lost_in: dict[Point, list[ResourceSlot]] = {}  # the same, by former data point
+        self._blocked: WaitingPoints[ResourceSlot] = WaitingPoints()
+        self._touched: set[Point] = set()  # former data points whose claims have changed
+        self._peers: object = None  # their state at the last examination; None forces a full one
         self._replicating: set[str] = set()  # until no peer runs an earlier configuration
         self._informed = False  # of the changes that preceded this run
         self._examined: int | None = None  # the version of the cluster view
-        cluster_view.add_obstacle(self._obstacle, self._concerns)
+        cluster_view.add_obstacle(self._obstacle, self._blocked.concerns)
+        cluster_view.on_claims_changed(self._claims_changed)
         cluster_view.add_obstacle(self._sole_owner, self._replicating.__contains__, always=True)
 
     def switch(self, config: Config) -> None:
@@ -45,7 +51,7 @@ class Succession:
         for name in before.systems.keys() & self._systems.keys():
             if before.systems[name].type in ONE_OWNER and not self._systems[name].single_owner:
                 self._replicating.add(name)
-        self._examined = None
+        self._examined = self._peers = None
 
     def mark(self) -> None:
         """Queue the data points that are no longer blocked; call after the initial sync."""
@@ -59,14 +65,38 @@ class Succession:
             self._infer()  # a caretaker has missed the changes
         if self._replicating and not self._cluster_view.ranks.differing():
             self._replicating.clear()
-        self._lost = {one for one in self._lost if any(self._holders(one))}
-        for system, datum in [one for one in self._blocked if self._obstacle(*one) is None]:
-            del self._blocked[system, datum]
-            if system in self._systems:
-                self._systems[system].mark((datum,))
+        for system, datum in self._examine():
+            if self._obstacle(system, datum) is None:
+                self._blocked.remove((system, datum))
+                if system in self._systems:
+                    self._systems[system].mark((datum,))
+
+    def _claims_changed(self, system: str, data: Iterable[str]) -> None:
+        if self._lost_in:
+            self._touched.update(self._lost_in.keys() & zip(repeat(system), data))
+
+    def _examine(self) -> list[Point]:
+        """Forget the slots that no peer has any more; return the data points that may be free."""
+        view = self._cluster_view
+        touched, self._touched = self._touched, set()
+        peers = view.absent(), view.unknown(), set(view.ranks.differing())  # inputs of `_holders`
+        if peers == self._peers:
+            changed = [slot for point in touched for slot in self._lost_in[point]]
+            released = [slot for slot in changed if not any(self._holders(slot))]
+            self._lost.difference_update(released)
+            if not self._lost:
+                self._lost_in = {}
+            return self._blocked.dependents(released)
+        self._peers = peers
+        self._lost = {slot for slot in self._lost if any(self._holders(slot))}
+        self._lost_in = {}
+        for slot in self._lost:
+            self._lost_in.setdefault(slot[1:], []).append(slot)
+        return list(self._blocked)
 
     def _infer(self) -> None:
         """Assume that each claimed data point which is no longer configured has been renamed."""
+        self._peers = None
         systems = self._config.systems
         units = {unit for system in systems.values() for unit in system.units}
         lost = {
@@ -94,14 +124,11 @@ class Succession:
         for one in self._lost:
             former.setdefault(one.resource, []).append(one)
         for one in sorted(gained):
-            if one.resource in former:
-                self._blocked.setdefault(one[1:], set()).update(former[one.resource])
-
-    def _concerns(self, system: str) -> bool:
-        return any(name == system for name, _ in self._blocked)
+            for slot in former.get(one.resource, ()):
+                self._blocked.add(one[1:], slot)
 
     def _obstacle(self, system: str, datum: str) -> str | None:
-        for former in sorted(self._blocked.get((system, datum), ())):
+        for former in sorted(self._blocked.formers((system, datum))):
             for id in self._holders(former) if former in self._lost else ():
                 return f"{id} must first release {former.datum} of {former.system}"
         return None

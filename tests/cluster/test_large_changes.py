@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 
-from hamcrest import assert_that, equal_to, greater_than, is_
+from hamcrest import assert_that, equal_to, greater_than, is_, less_than
 
+from flip.reconciler import former_holders
+from flip.reconciler.overlap import Overlap
+from flip.reconciler.succession import Succession
 from flip.simulation.distributions import Uniform
 from flip.wire.messages import FORMER_LISTS
 from tests.cluster.case import SETTLING, ClusterTestCase, is_converged, larger
@@ -71,3 +75,18 @@ class LargeChangeTests(ClusterTestCase):
         self.membership("n1").roster["n2"].features &= ~FORMER_LISTS
         self.membership("n2").own._publish(frozenset(), features=0)
         assert_that(self.unknown_updates("new", JOBS), greater_than(0))
+
+    def test_each_release_examines_only_a_few_data_points(self):
+        """Otherwise the cost of a rename would grow with the square of their number."""
+        calls = Counter()
+
+        def count_calls(owner, name):
+            original = getattr(owner, name)
+            self.patch(owner, name, lambda *args: calls.update([name]) or original(*args))
+
+        self.start(JOBS)
+        count_calls(Overlap, "_is_left")
+        count_calls(Succession, "_holders")
+        count_calls(former_holders, "_phase")
+        self.unknown_updates("new", JOBS)
+        assert_that(max(calls.values()), less_than(30 * len(JOBS)), str(calls))

@@ -17,6 +17,10 @@ HOOK = HOOKS["down"]
 
 
 class Orphans(dict):
+    def __init__(self, records):
+        super().__init__(records)
+        self.dropped = []
+
     def left(self):
         return self.values()
 

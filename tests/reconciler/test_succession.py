@@ -1,5 +1,7 @@
 """Tests for `flip.reconciler.succession`; tests/cluster has the whole handovers."""
 
+from types import SimpleNamespace
+
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -23,13 +25,20 @@ class View:
         self.ranks = self.caretaking = self
         self.received = None
         self.unreadable = set()
+        self.down = set()
 
     def add_obstacle(self, obstacle, concerns, *, always=False):
         if not always:
             self.blocks = lambda name, datum: concerns(name) and obstacle(name, datum) is not None
 
+    def on_claims_changed(self, observer):
+        self.claims_changed = observer
+
+    def absent(self):
+        return self.down
+
     def present_claimants(self, *point):
-        return {"peer": self.claims[point]} if point in self.claims else {}
+        return {"peer": self.claims[point]} if point in self.claims and not self.down else {}
 
     def claimed(self):
         return list(self.claims)
@@ -44,7 +53,9 @@ class View:
 class SuccessionTests(SynchronousTestCase):
     def changed(self, first, *later):
         self.view = View()
-        self.succession = Succession(first, {}, self.view)
+        self.marked = []
+        renamed = SimpleNamespace(mark=self.marked.extend, single_owner=True)
+        self.succession = Succession(first, {"new": renamed}, self.view)
         for one in later:
             self.succession.switch(one)
 
@@ -77,6 +88,50 @@ class SuccessionTests(SynchronousTestCase):
         self.succession.mark()
         self.view.present_claimants = lambda *point: self.fail("examined again")
         self.succession.mark()
+
+    def releasing(self):
+        """Rename the system while the peer releases both data points, and examine that."""
+        self.changed(config(system("old", data="xy")), config(system("new", data="xy")))
+        self.view.claims = {("old", datum): Phase.RELEASING for datum in "xy"}
+        self.succession.mark()
+        self.view.version += 1
+
+    def test_release_examines_and_frees_only_its_own_data_point(self):
+        self.releasing()
+        examined = set()
+        self.view.present_claimants = lambda *point: examined.add(point) or {}
+        self.view.claims_changed("old", ["x"])
+        self.succession.mark()
+        assert_that(examined, equal_to({("old", "x")}))
+        assert_that(self.marked, equal_to(["x"]))
+
+    def test_failure_of_the_peer_frees_all_its_data_points(self):
+        self.releasing()
+        self.view.down = {"peer"}
+        self.succession.mark()
+        assert_that(self.marked, equal_to(["x", "y"]))
+
+    def test_release_counts_once_the_claims_of_all_peers_are_known_again(self):
+        self.releasing()
+        del self.view.claims["old", "x"]
+        self.view.claims_changed("old", ["x"])
+        self.view.unreadable = {"other"}
+        self.succession.mark()
+        assert_that(self.marked, equal_to([]))
+        self.view.version += 1
+        self.view.unreadable = set()
+        self.succession.mark()
+        assert_that(self.marked, equal_to(["x"]))
+
+    def test_former_group_member_is_freed_when_its_holder_applies_the_change(self):
+        self.changed(GROUP, APART)
+        self.view.claims["ip", "x"], self.view.behind = Phase.HELD, True
+        self.succession.mark()
+        self.view.version += 1
+        self.view.behind = False
+        self.succession.mark()
+        self.view.claims["ip", "x"] = Phase.RELEASING
+        assert_that(not self.view.blocks("ip", "y"))
 
     def test_claim_on_a_former_name_blocks_even_if_it_arrives_late(self):
         self.changed(NEW)
