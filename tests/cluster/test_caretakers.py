@@ -302,6 +302,19 @@ class ThreeFilesTests(FilesCase):
             self.expect_rest()
 
 
+class FormerHolderTests(FilesCase):
+    def test_summary_blocks_what_waits_for_a_holder_without_a_lease(self):
+        """The arbiter has seen n0 fail without a lease; n1 has always had the exclusive file."""
+        exclusive = two_servers(exclusive=True, lease=8000, voters=["n1"])
+        self.run_files(n0=two_servers(), n1=two_servers(), n2=two_servers())
+        self.fault("kill n0,n1")
+        self.world.reload("n2", self.world.configure(later(exclusive)))
+        self.files["n1"] = exclusive
+        self.start_nodes("n1")
+        self.world.run(2 * SETTLING)
+        assert_that(holdings(self.world), equal_to(SHARES))
+
+
 class LaggingRevisionTests(LaggingCase):
     """n1 cannot fetch a revision that n0 and the arbiter run."""
 

@@ -63,6 +63,7 @@ class FakePeers:
         boot: int = 1,
         hidden: bool = False,
         unheard: int = 0,
+        **fields: object,
     ) -> None:
         """Publish a new record for a member.
 
@@ -70,6 +71,7 @@ class FakePeers:
         :param standings: the same in encoded form, with causes and penalties.
         :param hidden: whether the claims themselves have not arrived.
         :param unheard: the number of preceding records that were missed.
+        :param fields: further fields of the record.
         """
         version = self._versions[member] = self._versions.get(member, 0) + unheard + 1
         body = encode_claims(claims or {}, self._data)
@@ -85,6 +87,7 @@ class FakePeers:
             claims_hash=claims_hash(body),
             ineligible=ineligible,
             standings=standings or bytes([state] * len(ineligible)),
+            **fields,
         )
         self._roster.merge((Update(member, record, None if hidden else body),), member)
 
