@@ -235,6 +235,13 @@ class NewerServerTests(FilesCase):
             self.world.run(2 * SETTLING)
             assert_that(holdings(self.world), has_entries(n0={"d0", "d2", "new1"}))
 
+    def test_broken_server_keeps_only_what_has_changed(self):
+        file = two_servers(check=[CHECK], type="failover")
+        newer = later(with_data(file, {"id": "d0", "config": {"port": 1}}, "d1", "d2", "d3"))
+        self.run_files(n0=newer, n1=file, n2=newer)
+        self.fault("fail-check n0")
+        assert_that(holdings(self.world), has_entries(n0={"d0", "new1"}, n1=DATA - {"d0"}))
+
     def test_broken_server_keeps_its_resources_if_the_outdated_one_is_broken_too(self):
         self.beside_server()
         self.fault("fail-check n1")

@@ -76,6 +76,10 @@ class CaretakingTests(SynchronousTestCase):
         self.publish("flip2", **NEWEST, status=Status.LEAVING)
         assert_that(self.is_caretaker(), equal_to(True))
 
+    def test_broken_server_of_an_earlier_release_counts_as_able_to_serve(self):
+        self.peers.publish("flip2", **NEWEST, **BROKEN, boot=2)
+        assert_that(self.is_caretaker(), equal_to(False))
+
     def test_broken_holder_is_asked_to_give_way_only_for_what_is_unchanged(self):
         self.publish(
             "flip2", **NEWEST, **BROKEN, claims={"ip": {"a": Phase.HELD, "old": Phase.HELD}}
@@ -119,8 +123,10 @@ class CaretakingTests(SynchronousTestCase):
     def test_claim_on_a_new_data_point_blocks_no_unit_but_an_unknown_one_does(self):
         for datum, blocked in (("new", False), ("unknown", True)):
             self.build(units=("db.service",))
+            succession = Succession(self.config, {}, self.view)
+            succession.mark()
             self.publish("flip2", **NEWEST, **BROKEN, **claiming(Phase.HELD, datum))
-            Succession(self.config, {}, self.view).mark()
+            succession.mark()
             assert_that(self.view.obstacle("ip", "a") is not None, equal_to(blocked), datum)
 
     def test_record_announces_no_more_systems_than_fit(self):

@@ -73,8 +73,11 @@ class ExchangeTests(SynchronousTestCase):
         assert_that(self.unchanged(), equal_to({"a", "b"}))
 
     def test_summary_that_changes_meanwhile_is_fetched_from_its_start(self):
-        for _ in range(2):
-            self.here.deliver("arbiter", self.next_part())
+        part = self.next_part()
+        for _ in range(part.size // len(part.content) - 1):
+            self.here.deliver("arbiter", part)
+            part = self.next_part()
+        self.here.deliver("arbiter", replace(part, content=part.content[:-1]))
         self.awaited = {"ip": ("a",)}
         self.finish()
         assert_that(self.unchanged(), equal_to({"b"}))
