@@ -19,6 +19,9 @@ UNSERVABLE = "no node could serve"
 UNSUPPORTED = "does not support"
 WITNESS_NEEDED = "only through its witness"
 
+# Alarms
+TOO_OLD = "is too old"  # follows a node
+
 # Events
 LEFT = "left: graceful shutdown complete"  # follows a node
 VOTED_DOWN = "unreachable from"  # followed by the voters
