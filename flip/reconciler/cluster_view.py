@@ -308,6 +308,10 @@ class ClusterView:
         duty = self.caretaking.duty(system)
         return duty.passed_over if duty.caretaker else self.ranks.behind()
 
+    def is_candidate(self, system: str) -> bool:
+        """Return whether this node is one of the `candidates`."""
+        return self._roster.me in self.candidates(system).servers
+
     def stand_ins(self, system: str) -> frozenset[str]:
         """Return the nodes that would be candidates without the peers that are `passed_over`."""
         if not (passed_over := self.passed_over(system)):

@@ -114,6 +114,13 @@ class ConfigRanks:
         record = self._roster[id].record
         return max(record.revision - 1, 0) if record else 0
 
+    def lacks_revision(self, id: str) -> bool:
+        """Return whether a peer still runs its file, although it could run this node's revision."""
+        record = self._roster[id].record
+        if record is None or not record.revision:
+            return False
+        return record.config_version < ABOVE_FILES <= self._config.config_version
+
     def differing(self) -> list[str]:
         """Return the present nodes that run a different configuration."""
         if self._differing is None:

@@ -174,7 +174,17 @@ class Situations:
         if heir is None or not self.cluster_view.ready(heir, self.system.name, datum):
             return False
         hands_over = holding.phase is Phase.HELD and not assigned
+        if hands_over and self._waits_for_revision(heir):
+            return False
         return not hands_over or self._voters_allow_handover
+
+    def _waits_for_revision(self, heir: str) -> bool:
+        """Return whether this node keeps a data point until its next owner has any revision.
+
+        The file of a reinstalled host may have the same digest, but different settings.
+        """
+        view = self.cluster_view
+        return view.ranks.lacks_revision(heir) and view.is_candidate(self.system.name)
 
     @cached_property
     def _voters_allow_handover(self) -> bool:

@@ -8,7 +8,9 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import deferLater
 
 from flip.membership.sync import Sync
+from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
+from tests.matchers import has_item
 from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
 
 WITNESS = {"ping": ["10.0.0.254"]}
@@ -75,3 +77,48 @@ class LostMajorityTests(ReinstalledHostCase):
     def test_slow_transfers_move_nothing_else(self):
         self.delay_revisions(2)
         self.reinstall(larger(2, 3, witness=WITNESS), "n1", seconds=20)
+
+
+class SameDigestTests(ReinstalledHostCase):
+    """The revision differs from the host's file only in a setting that the digest omits."""
+
+    def wipe_n1(self):
+        file = larger(3, 3)
+        return self.remove(file, with_system(file, config={"port": "2"}), "n1")
+
+    def start_n1_without_tcp(self):
+        self.wipe_n1()
+        self.world.network.udp_only = True
+        self.world.start("n1")
+        self.world.run(8)
+        assert_that(holdings(self.world)["n1"], equal_to(set()))
+
+    def test_host_gets_its_share_only_with_the_committed_settings(self):
+        placement = self.wipe_n1()
+        self.delay_revisions(2)
+        self.expect_single_handover(placement, "n1")
+
+    def test_host_that_cannot_fetch_the_revision_replaces_an_owner(self):
+        """The owner crashes and returns, fails for good, or is drained."""
+        for fault in ("kill n0@{start}-{soon}", "reboot n0@{start}", "drain n0@{start}"):
+            self.start_n1_without_tcp()
+            now = round(self.world.now)
+            text = fault.format(start=now + 1, soon=now + 1.5)
+            schedule_faults(self.world, [read(text)])
+            self.world.run(10)
+            assert_that(holdings(self.world)["n1"], has_item("d1"), fault)
+            assert_that(self.served(), equal_to(["d0", "d1", "d2"]), fault)
+
+    def test_duplicate_ends_although_the_host_cannot_fetch_the_revision(self):
+        self.start_n1_without_tcp()
+        now = round(self.world.now)
+        schedule_faults(self.world, [read(f"freeze n0@{now + 1}-{now + 6}")])
+        self.world.run(10)
+        assert_that(self.served(), equal_to(["d0", "d1", "d2"]))
+
+    def test_version_without_revisions_gets_its_share(self):
+        placement = self.wipe_n1()
+        self.world.network.udp_only = True
+        self.world["n1"].file = None
+        self.world["n1"].adopt(self.world.configuration_of("n1", self.world.configure(self.file)))
+        self.expect_single_handover(placement, "n1")
