@@ -89,7 +89,6 @@ class FormerHolders:
         before, self._config = self._config, config
         if config.digest == before.digest:
             return
-        self._examined = {}
         ended = _ended(before, config)
         exclusive = _exclusive(before) if ended or self._holders else set()
         former, self._holders = self._holders, {}

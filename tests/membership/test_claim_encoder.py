@@ -80,6 +80,11 @@ class EncodingTests(SynchronousTestCase):
         self.start("c", features=0, run=2)
         assert_that(self.roster["a"].body, equal_to(encode_claims(releasing(JOBS), {})))
 
+    def test_peer_of_an_earlier_release_gets_names_even_while_it_is_down(self):
+        self.start("c", features=0)
+        self.roster.accuse("c", 1, "ab")
+        assert_that(list_digests(self.publish(releasing(JOBS))), has_length(0))
+
     def test_peer_keeps_one_list_while_it_fetches_the_other(self):
         self.start("c")
         self.own.switch({"jobs": ("new",)}, b"third", 3)

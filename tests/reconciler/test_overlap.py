@@ -70,3 +70,39 @@ class OverlapTests(SynchronousTestCase):
         ):
             found = blocked({"t": "p"}, orphan=True, recorded=recorded, configured=configured)
             assert_that(found, equal_to(expected))
+
+
+class MarkTests(SynchronousTestCase):
+    """p moves from s to t, and this node has yet to release it."""
+
+    def setUp(self):
+        held = Held("s", "p", Phase.HELD, HOOK.recorded, "{}", ("p",))
+        self.marked = []
+        self.former = self.reconciler("s", "q", {"p": Holding(outdated=held)})
+        systems = {"s": self.former, "t": self.reconciler("t", "p", {})}
+        self.overlap = Overlap(systems, Orphans({}), {})
+        self.overlap.switch({name: {"down": HOOK} for name in systems})
+
+    def reconciler(self, name, data, holdings):
+        return SimpleNamespace(
+            system=system(name=name, data=data),
+            points={*data},
+            overlapped=set(),
+            dropped=[],
+            holdings=holdings,
+            mark=self.marked.extend,
+        )
+
+    def test_first_examination_after_a_change_needs_no_dropped_claim(self):
+        self.former.holdings.clear()
+        self.overlap.mark()
+        assert_that(self.marked, equal_to(["p"]))
+
+    def test_claim_that_was_dropped_after_the_last_examination_frees_the_data_point(self):
+        self.overlap.mark()
+        self.former.holdings.clear()
+        self.former.dropped.append("p")
+        self.overlap.note_releases()
+        self.former.dropped.clear()
+        self.overlap.mark()
+        assert_that([self.marked, self.overlap.concerns("t")], equal_to([["p"], False]))

@@ -105,6 +105,13 @@ class SuccessionTests(SynchronousTestCase):
         assert_that(examined, equal_to({("old", "x")}))
         assert_that(self.marked, equal_to(["x"]))
 
+    def test_data_points_that_no_peer_had_are_freed_right_after_a_later_change(self):
+        self.changed(OLD)
+        self.succession.mark()
+        self.succession.switch(NEW)
+        self.succession.mark()
+        assert_that("x" in self.marked)
+
     def test_failure_of_the_peer_frees_all_its_data_points(self):
         self.releasing()
         self.view.down = {"peer"}

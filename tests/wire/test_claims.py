@@ -217,7 +217,9 @@ class MalformedClaimsTests(SynchronousTestCase):
         self.assert_refused(body(bits={2: b"\xff" * 1_000_000}))
 
     def test_bit_beyond_the_former_list_is_refused(self) -> None:
-        self.assert_refused(pack({"ip": [b"", {}, {}, data_digest(DATA["ip"]), {2: b"\0\0\x10"}]}))
+        digest = data_digest(DATA["ip"])
+        for bitmaps in ({}, {2: b"\x01"}):
+            self.assert_refused(pack({"ip": [digest, bitmaps, {}, digest, {2: b"\0\0\x10"}]}))
 
     def test_data_point_claimed_twice_is_refused(self) -> None:
         self.assert_refused(body(bits={1: b"\x01", 2: b"\x01"}))

@@ -1,0 +1,70 @@
+"""Tests for `flip.reconciler.former_holders`; tests/cluster/test_succession.py has whole nodes."""
+
+from itertools import count
+from types import SimpleNamespace
+
+from hamcrest import assert_that, equal_to
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.membership.roster import Roster
+from flip.reconciler.former_holders import REACTION, FormerHolders
+from flip.simulation.host import validated
+from flip.wire.claims import Phase, claims_hash, encode_claims
+from flip.wire.messages import Record, Status, Update
+from tests.cluster.case import larger
+
+
+def configuration(*, exclusive):
+    description = larger(3, 2)
+    description["cluster"]["system"]["ip"]["exclusive"] = exclusive
+    return validated(description)
+
+
+PLAIN = configuration(exclusive=False)
+EXCLUSIVE = configuration(exclusive=True)
+
+
+class ReleaseTests(SynchronousTestCase):
+    """n1 holds d0 and d1 without a lease when a change makes them exclusive."""
+
+    def setUp(self):
+        self.versions = count()
+        self.roster = Roster("n0", PLAIN.servers, 2, {})
+        self.tracker = SimpleNamespace(reachable={"n1": True}, last_direct_ack={})
+        membership = SimpleNamespace(roster=self.roster, quorum_tracker=self.tracker)
+        journal = SimpleNamespace(unleased=(), remember_unleased=list)
+        self.holders = FormerHolders(PLAIN, Clock(), membership, journal)
+        self.roster.subscribe(self.holders.member_changed)
+        self.publish(PLAIN, d0=Phase.HELD, d1=Phase.HELD)
+        self.holders.switch(EXCLUSIVE)
+
+    def publish(self, config, **phases):
+        body = encode_claims({"ip": phases}, {})
+        version = next(self.versions)
+        record = Record("n1", 1, version, Status.ACTIVE, 1, 1, config.digest, 0, claims_hash(body))
+        self.roster.merge([Update("n1", record, body)], "n1")
+
+    def assert_blocked(self, *expected):
+        blocked = tuple(datum for datum in ("d0", "d1") if self.holders.awaited("ip", datum))
+        assert_that(blocked, equal_to(expected))
+
+    def test_each_release_frees_only_its_data_point(self):
+        self.publish(EXCLUSIVE, d0=Phase.RELEASING, d1=Phase.RELEASING)
+        self.assert_blocked("d0", "d1")
+        self.publish(EXCLUSIVE, d1=Phase.RELEASING)
+        self.assert_blocked("d1")
+
+    def test_unchanged_hold_counts_as_new_once_the_peer_has_had_time_to_release(self):
+        self.publish(EXCLUSIVE, d0=Phase.HELD, d1=Phase.RELEASING)
+        self.assert_blocked("d0", "d1")
+        self.tracker.last_direct_ack["n1"] = 2 * REACTION
+        self.publish(EXCLUSIVE, d0=Phase.HELD, d1=Phase.RELEASING)
+        self.assert_blocked("d1")
+
+    def test_hold_under_a_different_configuration_blocks_again_until_its_release(self):
+        self.publish(EXCLUSIVE, d1=Phase.RELEASING)
+        self.publish(PLAIN, d0=Phase.HELD, d1=Phase.RELEASING)
+        self.assert_blocked("d0", "d1")
+        self.publish(EXCLUSIVE, d1=Phase.RELEASING)
+        self.assert_blocked("d1")
