@@ -39,6 +39,7 @@ class ClaimEncoder:
         self._names = names
         self._fits = fits
         self._former: dict[str, DataList] = {}
+        self._still_configured: set[str] = set()  # systems whose former list is in `data`
         self._assumed_support: bool | None = None  # None unless the last body depends on it
 
     @property
@@ -52,6 +53,9 @@ class ClaimEncoder:
         kept = {system: former for system, former in self._former.items() if system in releasing}
         self._former = {system: DataList.of(listed) for system, listed in self._names.items()}
         self._former.update(kept)
+        self._still_configured = {
+            system for system, former in self._former.items() if former.points in data.values()
+        }
         self._data = data
         self._names = names
 
@@ -73,14 +77,14 @@ class ClaimEncoder:
 
     def _is_renamed(self, system: str, names: Mapping[str, Phase]) -> bool:
         """Return whether a system's former list is still configured, and has all of `names`."""
-        former = self._former.get(system)
-        return former is not None and former.points in self._data.values() and former.covers(names)
+        return system in self._still_configured and self._former[system].covers(names)
 
     def _covering(self, system: str, names: Mapping[str, Phase]) -> DataList:
         """Return a list with all of `names`, if possible the one that the peers have."""
         former = self._former.get(system)
         if former is None or not former.covers(names):
             former = self._former[system] = DataList.of(tuple(sorted(names)))
+            self._still_configured.discard(system)
         return former
 
     def _is_supported(self) -> bool:

@@ -13,7 +13,7 @@ import hashlib
 import re
 import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache, reduce
 from itertools import compress, repeat
 from operator import is_not, or_
@@ -70,7 +70,7 @@ class DataList:
     @staticmethod
     def of(points: tuple[str, ...]) -> DataList:
         """Return the list of these data points."""
-        return _index(points)
+        return replace(_index(points), points=points)  # comparing identical tuples is free
 
     def covers(self, phases: Mapping[str, Phase]) -> bool:
         """Return whether the list has every data point of these claims."""
@@ -88,16 +88,26 @@ class Phases(dict[str, Phase]):
     :ivar named: the claims to data points that are not in `points`.
     """
 
-    __slots__ = ("bits", "named", "points")
+    __slots__ = ("_list", "bits", "named", "points")
 
     def __init__(self, points: Sequence[str]) -> None:
         self.points = points
         self.bits: dict[Phase, int] = {}
         self.named: dict[str, Phase] = {}
+        self._list: DataList | None = None
+
+    @property
+    def data_list(self) -> DataList:
+        """The index of `points`. Copies inherit it, because finding it hashes every data point."""
+        if self._list is None:
+            self._list = _index(tuple(self.points))
+        return self._list
 
     def amended(self, changes: Mapping[str, Phase | None]) -> Phases:
         """Return a copy with `changes` applied; None removes a claim."""
-        new, place = Phases(self.points), _index(tuple(self.points)).place
+        new = Phases(self.points)
+        new._list = self.data_list
+        place = self.data_list.place
         new.update(self)
         new.named.update(self.named)
         toggled = {phase: bytearray(len(self.points) // 8 + 1) for phase in _PHASES}
@@ -160,7 +170,7 @@ def claims_hash(body: bytes) -> bytes:
 
 def unlisted(claims: Claims, data: Mapping[str, Sequence[str]]) -> Claims:
     """Return the claims on data points that `data` does not list, by system."""
-    named = {name: _split(phases, data.get(name, ()))[1] for name, phases in claims.items()}
+    named = {name: _split(phases, data.get(name, ()))[-1] for name, phases in claims.items()}
     return {system: phases for system, phases in named.items() if phases}
 
 
@@ -178,8 +188,8 @@ def encode_claims(
     for system, phases in sorted(claims.items()):
         if phases:
             points = tuple(data.get(system, ()))
-            bits, named = _split(phases, points)
-            listed = _index(points).digest, _bitmaps(bits)
+            digest, bits, named = _split(phases, points)
+            listed = digest, _bitmaps(bits)
             if former and system in former:
                 former_bits = _bits(named, former[system].points)
                 body[system] = (*listed, {}, former[system].digest, _bitmaps(former_bits))
@@ -282,18 +292,22 @@ def _index(points: tuple[str, ...]) -> DataList:
 
 def _split(
     phases: Mapping[str, Phase], points: Sequence[str]
-) -> tuple[Mapping[Phase, int], Mapping[str, Phase]]:
-    """Return the bitmaps of the claims on `points`, and the other claims."""
+) -> tuple[bytes, Mapping[Phase, int], Mapping[str, Phase]]:
+    """Return the digest of `points`, the bitmaps of the claims on them, and the other claims."""
     if not points:
-        return {}, phases
-    if not isinstance(phases, Phases) or phases.points != points:
+        return _index(()).digest, {}, phases
+    if not isinstance(phases, Phases) or not _is_same(phases.points, points):
         phases = Phases(points).amended(phases)
-    return phases.bits, phases.named
+    return phases.data_list.digest, phases.bits, phases.named
 
 
 def _is_listed(phases: Mapping[str, Phase], points: Sequence[str]) -> bool:
     """Return whether claims consist of nothing but bitmaps over `points`."""
-    return isinstance(phases, Phases) and not phases.named and phases.points == points
+    return isinstance(phases, Phases) and not phases.named and _is_same(phases.points, points)
+
+
+def _is_same(first: Sequence[str], second: Sequence[str]) -> bool:
+    return first is second or first == second
 
 
 def _bits(phases: Mapping[str, Phase], points: Sequence[str]) -> dict[Phase, int]:
