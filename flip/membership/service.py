@@ -52,16 +52,6 @@ from flip.wire.messages import (
 )
 from flip.wire.seal import PROTOCOL_VERSION, Seal
 
-FEATURES = (
-    PEER_PROBES
-    | SERVICES
-    | ROLE_ANSWERS
-    | MANUAL_FAILBACK
-    | GRANT_POLLS
-    | CONFIG_SUMMARIES
-    | FORMER_LISTS
-)
-
 _log = Logger()
 
 
@@ -250,7 +240,7 @@ class Membership(Service):
             config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
-            features=FEATURES,
+            features=_features(),
         )
         self.own = OwnRecord(
             self.roster,
@@ -535,3 +525,9 @@ def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
 
 def _addresses(config: Config) -> dict[str, tuple[str, int]]:
     return {id: (server.ip, server.port) for id, server in config.servers.items()}
+
+
+def _features() -> int:
+    """Return the bits of `Record.features` that this version understands."""
+    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK
+    return settings | PEER_PROBES | GRANT_POLLS | CONFIG_SUMMARIES | FORMER_LISTS

@@ -8,7 +8,6 @@ from flip.errors import SyncFailed
 from flip.membership import service
 from flip.membership.sync import TIME_LIMIT, Sync
 from flip.simulation.faults import read, schedule_faults
-from flip.wire.messages import CONFIG_SUMMARIES
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import CommandLineCase
 
@@ -16,7 +15,7 @@ from tests.cluster.test_move import CommandLineCase
 class LaggingCase(CommandLineCase):
     def without_summaries(self):
         """Let the nodes that start from now on act as a release without summaries does."""
-        return self.patch(service, "FEATURES", service.FEATURES & ~CONFIG_SUMMARIES)
+        return self.patch(service, "CONFIG_SUMMARIES", 0)
 
     def black_hole(self, id="n2", *, total=False):
         """Lose a node's TCP messages that carry a revision, or all of them; return the patch."""

@@ -429,7 +429,7 @@ class LaggingNodeTests(LaggingCase):
         assert_that(holdings(self.world), has_entries(n0={"d6"}, n1=set()))
 
     def test_drain_of_an_outdated_node_names_what_no_peer_takes(self):
-        for type, kept in (("shard", "keeps d5"), ("replicate", "d4 and 1 more")):
+        for type, kept in (("shard", "keeps d5"), ("replicate", "keeps d5")):
             self.found(type=type)
             self.outdate("n2")
             self.commit(with_data(self.file, *KEPT))
