@@ -176,6 +176,23 @@ class Caretaking:
             if phase in phases
         )
 
+    def gives_way_entirely(self, system: str) -> bool:
+        """Return whether this broken node must leave all of a failover system to a caretaker.
+
+        Its data points belong on one host, even if the caretaker cannot acquire all of them.
+        """
+        if self._config.systems[system].type != "failover":
+            return False
+        differing = self._ranks.differing()
+        if not differing or self._ability(self._roster.me, system) is not Ability.BROKEN:
+            return False
+        for id in differing:
+            if self._has_compared(id, system) and self._ability(id, system) is Ability.ABLE:
+                phases = (self._roster[id].claims or {}).get(system, {}).values()
+                if Phase.TAKING in phases or Phase.HELD in phases:
+                    return True
+        return False
+
     def comparisons(self) -> bytes:
         """Return `Record.comparisons`; it is limited, so that the record still fits a datagram."""
         if self.received is None:

@@ -72,6 +72,9 @@ def _shared_settings(system: System) -> dict[str, Any]:
         "alive": system.alive,
         "down": system.down,
         "units": system.units,
+        "on_acquire": system.on_acquire,
+        "on_release": system.on_release,
+        "keepalived_notify": [dict(scripts.programs) for scripts in system.keepalived_notify],
         "role": _role_probe(system),
     }
 

@@ -236,11 +236,22 @@ class NewerServerTests(FilesCase):
             assert_that(holdings(self.world), has_entries(n0={"d0", "d2", "new1"}))
 
     def test_broken_server_keeps_only_what_has_changed(self):
-        file = two_servers(check=[CHECK], type="failover")
+        file = two_servers(check=[CHECK])
         newer = later(with_data(file, {"id": "d0", "config": {"port": 1}}, "d1", "d2", "d3"))
         self.run_files(n0=newer, n1=file, n2=newer)
         self.fault("fail-check n0")
         assert_that(holdings(self.world), has_entries(n0={"d0", "new1"}, n1=DATA - {"d0"}))
+
+    def test_failover_system_is_not_divided_between_a_broken_server_and_a_caretaker(self):
+        self.beside_server(type="failover")
+        self.fault("fail-check n0")
+        assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
+        assert_that(self.problems("n0")["unserved"], contains_string("new1"))
+        self.expect_rest()
+        self.fault("kill n0")
+        self.start_nodes("n0")
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
 
     def test_broken_server_keeps_its_resources_if_the_outdated_one_is_broken_too(self):
         self.beside_server()

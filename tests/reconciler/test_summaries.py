@@ -5,7 +5,7 @@ from dataclasses import replace
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.values import Check, Point
+from flip.config.values import Check, NotifyScripts, Point
 from flip.reconciler.summaries import summarize, unchanged_data
 from flip.wire.summaries import decode_summary, encode_summary
 from tests.configuration import config, system
@@ -39,6 +39,9 @@ class UnchangedTests(SynchronousTestCase):
             {"alive": ("start", "--now")},
             {"down": "stop"},
             {"units": ("db.service",)},
+            {"on_acquire": "reroute"},
+            {"on_release": "reroute"},
+            {"keepalived_notify": (NotifyScripts("a", False, {}, (), {"notify": "reroute"}),)},
             {"check": ROLE},
             {"common_config": {"interface": "eth1"}},
         ):
@@ -75,4 +78,4 @@ class UnchangedTests(SynchronousTestCase):
 
     def test_hash_is_the_same_in_every_version(self):
         settings = summarize(config(OWN), "me", {}).systems["ip"].settings
-        assert_that(settings.hex(), equal_to("6d13af0db393a48e"))
+        assert_that(settings.hex(), equal_to("d5fccfa5347e139f"))
