@@ -181,9 +181,10 @@ class LossTests(VerdictCase):
         assert_that(codes(world, "n0"), equal_to({"node-down", "no-standby"}))
 
     def test_standby_with_an_outdated_configuration_does_not_count(self):
-        """Such a node acquires nothing, long before the mismatch itself is an alarm."""
+        """Such a node would not acquire the data point that has been added."""
         world = self.healthy(system(type="failover"))
-        newer = world.configure(system(type="failover", data=[ONE]) | {"config_version": 1})
+        extended = system(type="failover", data=[ONE, "192.168.0.3"])
+        newer = world.configure(extended | {"config_version": 1})
         for id in ("flip1", "flip2"):
             world.reload(id, newer)
         world.run(3)
