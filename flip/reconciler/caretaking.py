@@ -171,9 +171,7 @@ class Caretaking:
                 return False
             phases = (Phase.TAKING, Phase.HELD)
         return any(
-            self._has_compared(id, system) and self._ability(id, system) is Ability.ABLE
-            for id, phase in claims.items()
-            if phase in phases
+            self._is_able_caretaker(id, system) for id, phase in claims.items() if phase in phases
         )
 
     def gives_way_entirely(self, system: str) -> bool:
@@ -187,7 +185,7 @@ class Caretaking:
         if not differing or self._ability(self._roster.me, system) is not Ability.BROKEN:
             return False
         for id in differing:
-            if self._has_compared(id, system) and self._ability(id, system) is Ability.ABLE:
+            if self._is_able_caretaker(id, system):
                 phases = (self._roster[id].claims or {}).get(system, {}).values()
                 if Phase.TAKING in phases or Phase.HELD in phases:
                     return True
@@ -218,6 +216,10 @@ class Caretaking:
     def has_summaries(self, id: str) -> bool:
         """Return whether a peer's version sends summaries, and gives way to a caretaker."""
         return bool(self._roster[id].features & CONFIG_SUMMARIES)
+
+    def _is_able_caretaker(self, id: str, system: str) -> bool:
+        """Return whether an outdated peer would take over in a system if no other node could."""
+        return self._has_compared(id, system) and self._ability(id, system) is Ability.ABLE
 
     def serves_everything(self, id: str, system: str) -> bool:
         """Return whether an outdated peer finds every data point of a system unchanged."""

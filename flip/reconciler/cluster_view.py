@@ -34,6 +34,7 @@ from flip.wire.roles import ServiceRole, role_report
 
 Point = tuple[str, str]  # system, datum
 SERVING = (Phase.TAKING, Phase.HELD)
+HANDING_OVER = frozenset((Phase.HELD, Phase.RELEASING))
 Obstacle = Callable[[str, str], str | None]
 _Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
@@ -495,13 +496,16 @@ class ClusterView:
         outranked = served and (
             self.ranks.outranked_by(serving) or self.caretaking.gives_way(system, datum, claims)
         )
+        outranking = rival is None or all(map(is_overruled, chain((rival,), lasting)))
+        # A claim ahead of a partner's release keeps a broken stand-in out of the gap.
+        follows_partner = duty.caretaker and not outranked and phases <= HANDING_OVER
         return RivalClaims(
             contested=True,
             # An obstacle may probe the network, where the current owner would answer.
             blocked=phases != {Phase.TAKING} or self.obstacle(system, datum) is not None,
             served=served,
             outranked=outranked,
-            outranking=rival is None or all(map(is_overruled, chain((rival,), lasting))),
+            outranking=outranking or follows_partner,
             first=claims.keys() - duty.broken <= self._later(system),
             vacant=rival is None,
         )

@@ -47,7 +47,8 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
         higher-ranked configuration, or is a caretaker to which this node gives way (R7); or all
         claimants are only acquiring it, this node has not started, and a peer wins the tie (R2).
     :param outranking: every rival yields to a claim, because it has a lower-ranked configuration
-        or cannot serve (R7), or is a non-candidate with an unsure claim (R4).
+        or cannot serve (R7), or is a non-candidate with an unsure claim (R4); or is a
+        caretaker that will hand the data point over to this one (R7).
     :param permitted: a quorum of lease voters has granted the data point; or no lease is required,
         and every potential rival knows of this node's claim.
     :param heir_ready: the next owner can take over now or already holds the data point. In a

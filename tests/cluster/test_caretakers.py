@@ -253,6 +253,15 @@ class NewerServerTests(FilesCase):
         self.world.run(SETTLING)
         assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
 
+    def test_broken_server_starts_nothing_that_passes_between_caretakers(self):
+        file = with_system(larger(3, len(DATA)), check=[CHECK])
+        self.run_files(n0=later(file), n1=file, n2=file)
+        self.fault("fail-check n0")
+        began = self.world.now
+        self.fault("drain n2")
+        assert_that(holdings(self.world), has_entries(n1=DATA))
+        assert_that({run[0] for run in self.hooks_since(began)}, equal_to({"n1", "n2"}))
+
     def test_broken_server_keeps_its_resources_if_the_outdated_one_is_broken_too(self):
         self.beside_server()
         self.fault("fail-check n1")

@@ -123,11 +123,15 @@ class CaretakingTests(SynchronousTestCase):
     def test_claim_on_a_new_data_point_blocks_no_unit_but_an_unknown_one_does(self):
         for datum, blocked in (("new", False), ("unknown", True)):
             self.build(units=("db.service",))
+            self.publish("flip2", **NEWEST, **BROKEN)
             succession = Succession(self.config, {}, self.view)
             succession.mark()
             self.publish("flip2", **NEWEST, **BROKEN, **claiming(Phase.HELD, datum))
             succession.mark()
             assert_that(self.view.obstacle("ip", "a") is not None, equal_to(blocked), datum)
+            self.publish("flip2", **NEWEST, **BROKEN)
+            succession.mark()
+            assert_that(self.view.uniform("ip"), "the obstacle has outlasted the claim")
 
     def test_record_announces_no_more_systems_than_fit(self):
         systems = [system(f"s{number}") for number in range(20)]
