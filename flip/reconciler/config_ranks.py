@@ -18,6 +18,7 @@ from flip.reconciler.mismatch_states import (
     step,
 )
 from flip.wire.eligibility import EligibilityState, eligibility_state
+from flip.wire.files import file_report
 from flip.wire.messages import Record
 
 Rank = tuple[int, bytes]
@@ -132,6 +133,18 @@ class ConfigRanks:
                 and self._roster.present(member.id)
             ]
         return self._differing
+
+    def is_converging(self) -> bool:
+        """Return whether the nodes that differ can be expected to agree without an operator.
+
+        They fetch a revision, or each activates the same file that it was restarted with.
+        """
+        if self._config.revision:
+            return True
+        ids = (self._roster.me, *self.differing())
+        reports = [file_report(self._roster[id].record) for id in ids]
+        targets = {report.pending or report.running for report in reports if report is not None}
+        return None not in reports and len(targets) == 1
 
     def highest(self) -> Rank:
         """Return the rank of the newest configuration that a present node runs."""

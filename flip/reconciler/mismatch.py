@@ -98,7 +98,7 @@ class MismatchWatch:
         compared = Compared(
             now=self._clock.seconds(),
             differs=bool(ranks.differing()),
-            committed=self._config.revision > 0,
+            converging=ranks.is_converging(),
             all_known=not self._cluster_view.unknown(),
         )
         ranks.apply(compared)

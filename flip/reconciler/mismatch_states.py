@@ -61,13 +61,13 @@ class Activated(msgspec.Struct, frozen=True):
 class Compared(msgspec.Struct, frozen=True):
     """An input: the result of comparing the configurations of the present nodes.
 
-    :ivar committed: whether this node runs a revision. Files have no rollout to wait for.
+    :ivar converging: whether there is a rollout to wait for, rather than files that differ.
     :ivar all_known: whether the claims of every present peer are known.
     """
 
     now: float
     differs: bool
-    committed: bool
+    converging: bool
     all_known: bool
 
 
@@ -109,7 +109,7 @@ def _after_comparison(state: MismatchState, compared: Compared) -> MismatchState
     if compared.all_known:
         state = replace(state, resumed=False)
     if compared.differs:
-        stage = _during_mismatch(state.stage, committed=compared.committed)
+        stage = _during_mismatch(state.stage, converging=compared.converging)
         return replace(state, stage=stage, agreed_since=math.inf)
     if state.resumed:
         return state  # the peer that differed may be among those that are not known yet
@@ -117,7 +117,7 @@ def _after_comparison(state: MismatchState, compared: Compared) -> MismatchState
     return replace(state, stage=MismatchStage.AGREED, agreed_since=since)
 
 
-def _during_mismatch(stage: MismatchStage, *, committed: bool) -> MismatchStage:
-    if not committed or stage is MismatchStage.OVERDUE:
+def _during_mismatch(stage: MismatchStage, *, converging: bool) -> MismatchStage:
+    if not converging or stage is MismatchStage.OVERDUE:
         return MismatchStage.PERSISTING
     return MismatchStage.ACTIVATING if stage is MismatchStage.AGREED else stage

@@ -70,6 +70,19 @@ class WithoutTcpTests(ReconfigurationCase):
             self.roll_out(edited, *order)
             self.expect_active(edited, "d0", "d1", name)
 
+    def test_rollout_raises_no_mismatch_alarm(self):
+        """The nodes activate the file at slightly different times."""
+        self.start(with_arbiter())
+        edited, name = self.edit(self.file, outranks=False)
+        self.roll_out(edited, "n0", "n1", "n2")
+        raised = []
+        for id in self.world.machines:
+            reconciler = self.node(id).parts.reconciler
+            alarm = reconciler.config_mismatch
+            reconciler.mismatch.observers.append(lambda alarm=alarm: raised.append(alarm.alarm))
+        self.expect_active(edited, "d0", "d1", name)
+        assert_that(set(raised), equal_to({""}))
+
     def test_nodes_wait_for_a_peer_that_has_not_restarted(self):
         """The edit is one that the configuration digest does not show."""
         self.start(with_arbiter())

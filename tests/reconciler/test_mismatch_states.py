@@ -18,8 +18,8 @@ from flip.reconciler.mismatch_states import (
 
 NOW = 100.0
 BOOLEANS = (False, True)
-DIFFERENT = Compared(NOW, differs=True, committed=True, all_known=True)
-SAME = Compared(NOW, differs=False, committed=True, all_known=True)
+DIFFERENT = Compared(NOW, differs=True, converging=True, all_known=True)
+SAME = Compared(NOW, differs=False, converging=True, all_known=True)
 STATES = [
     MismatchState(stage, since, separated, resumed)
     for stage, since, separated, resumed in product(
@@ -39,7 +39,7 @@ def after(*inputs):
 
 class MismatchTests(SynchronousTestCase):
     def test_different_files_have_no_rollout(self):
-        files = Compared(NOW, differs=True, committed=False, all_known=False)
+        files = Compared(NOW, differs=True, converging=False, all_known=False)
         for state in STATES:
             assert_that(step(state, files).stage, equal_to(MismatchStage.PERSISTING))
 
@@ -72,7 +72,7 @@ class MismatchTests(SynchronousTestCase):
 
     def test_resumed_mismatch_lasts_until_all_peers_are_known(self):
         resumed = Resumed(MismatchStage.PERSISTING, math.inf)
-        incomplete = Compared(NOW, differs=False, committed=True, all_known=False)
+        incomplete = Compared(NOW, differs=False, converging=True, all_known=False)
         assert_that(after(resumed, incomplete).stage, equal_to(MismatchStage.PERSISTING))
         assert_that(after(resumed, incomplete, SAME).stage, equal_to(MismatchStage.AGREED))
 
