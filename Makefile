@@ -88,7 +88,7 @@ test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machi
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.drivers $(KERNEL_WRAPPER)
 
-schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties; half as many each with services, silent primaries and hung disks
+schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties; half as many each with services, silent primaries and hung disks; a third with outdated nodes
 	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 1000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 2000000
@@ -97,6 +97,7 @@ schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a t
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 2)) --first 5000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 2)) --first 6000000
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 2)) --first 7000000
+	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 3)) --first 8000000
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
 	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)

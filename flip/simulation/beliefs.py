@@ -98,6 +98,17 @@ class Beliefs:
         roster = self._parts.membership.roster
         return member in roster and point[1] in (roster[member].claims or {}).get(point[0], {})
 
+    def lacks_data_list(self, member: str) -> bool:
+        """Return whether the node has received a member's claims, but cannot decode them."""
+        roster = self._parts.membership.roster
+        return member in roster and bool(roster[member].missing)
+
+    def present_ranks(self) -> set[tuple[int, bytes]]:
+        """Return the version and digest of the configuration that each present member reports."""
+        roster = self._parts.membership.roster
+        records = [member.record for member in roster if roster.present(member.id)]
+        return {(record.config_version, record.config_digest) for record in records if record}
+
     # Its view of the placement.
 
     @property
@@ -159,6 +170,11 @@ class Beliefs:
     def next_owner(self, point: Point) -> str | None:
         """Return the node that the placement selects for a data point."""
         return self._parts.reconciler.systems[point[0]].placement.next_owner(point[1])
+
+    def wants(self, point: Point) -> bool:
+        """Return whether the node's placement selects it as the owner or as the stand-in."""
+        placement = self._parts.reconciler.systems[point[0]].placement
+        return point[1] in placement.wanted or point[1] in placement.provisional
 
     def rival_claims(self, point: Point) -> Mapping[str, Phase | None]:
         """Return the claims of the peers that are neither down nor left."""

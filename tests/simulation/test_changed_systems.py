@@ -9,6 +9,7 @@ from flip.config.resources import ResourceSlot
 from flip.kernel.interface import AddAddress
 from flip.membership.roster import Roster
 from flip.programs.call import Hook, HookCall
+from flip.reconciler.caretaking import Caretaking
 from flip.reconciler.decision import Step
 from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.succession import Succession
@@ -29,6 +30,11 @@ STATE_HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 
 def vips(**config):
     return vip_config(config={"interface": "eth0", **config})
+
+
+def with_arbiter(description):
+    description["servers"]["flip2"]["systems"] = []
+    return description
 
 
 class PlantedFaultCase(ClusterTestCase):
@@ -213,6 +219,37 @@ class ServedTests(PlantedFaultCase):
         world["flip"].running_node.parts.reconciler.systems["ip"].force_release(ONE)
         world["flip"].cease(("ip", ONE))
         self.assert_violated(violation_of("Served", f"{ONE} .* unserved"), world.run, 30)
+
+
+class OutdatedNodeTests(PlantedFaultCase):
+    """The arbiter flip2 has a newer file, which adds d3."""
+
+    def beside_newer_arbiter(self, **changes):
+        world = self.begin(with_arbiter(system()))
+        world.network.udp_only = True
+        self.change(with_arbiter(system(data=[TWO, ONE, "d3"], **changes)), "flip2")
+        world.run(5)
+        return world
+
+    def test_neither_a_newer_arbiter_nor_blocked_tcp_excuses_an_unserved_resource(self):
+        world = self.beside_newer_arbiter()
+        self.patch(Caretaking, "may_acquire", lambda *_: False)
+        world["flip1"].reboot()
+        self.assert_violated(violation_of("Served", f"{TWO} .* unserved"), world.run, 15)
+
+    def test_changed_resource_may_stay_unserved(self):
+        world = self.beside_newer_arbiter(alive="another")
+        world["flip1"].reboot()
+        world.run(15)
+        assert_that(world["flip"].held(), equal_to({ONE}))
+
+    def test_acquiring_a_changed_resource_is_a_violation(self):
+        for changes in ({"alive": "another"}, {"config": {"interface": "eth1"}}):
+            world = self.beside_newer_arbiter(**changes)
+            allowed = self.patch(Caretaking, "may_acquire", lambda *_: True)
+            world["flip1"].reboot()
+            self.assert_violated(violation_of("OnlyUnchanged", f"acquires {TWO}"), world.run, 15)
+            allowed.restore()
 
 
 class OwnerTests(PlantedFaultCase):

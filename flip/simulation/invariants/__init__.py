@@ -29,6 +29,7 @@ from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.fencing import Fenced
 from flip.simulation.invariants.holdings import LegalHoldings
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
+from flip.simulation.invariants.outdated import OnlyUnchanged
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
 from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.invariants.served import Served
@@ -57,6 +58,7 @@ class Invariants:
             truth.unleased,
             Minority(world, truth),
             BreakBeforeMake(world, truth),
+            OnlyUnchanged(world, truth),
             ClaimsPersisted(world, truth),
             self.overlaps,
             self.exclusive,

@@ -7,10 +7,12 @@ from collections.abc import Collection, Iterator
 from flip.config.values import Config, System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
+from flip.reconciler.mismatch import ROLLOUT, VACANCY
 from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.outdated import QuorumSide, cannot_read_claims
 from flip.simulation.invariants.truth import PACE, GroundTruth, queueing
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
@@ -18,6 +20,8 @@ from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
+
+UNSERVED = "unserved"
 
 
 class Served(Invariant):
@@ -29,10 +33,12 @@ class Served(Invariant):
     no node that is unhealthy, drained or waiting for failback may serve one, and no two nodes may
     serve the same one, whatever they know of each other (`Overlaps` is stricter when they know).
 
-    The configuration that counts is the one that prevails among those nodes (R7). While one of them
-    runs a different one, it is not expected to acquire or release anything for the others, and a
-    resource that it serves under a former name counts as served. Even a drained node must then
-    serve in its place.
+    The data points that count are those of the newest configuration among these nodes (R7). If some
+    of them are outdated, a node yields only to a node that can serve, and any node better than
+    `failing` can. An up-to-date server must then serve every data point. Without one, an outdated
+    server must serve those that the newest configuration leaves unchanged for it (`is_unchanged`).
+    Either takes over from an unhealthy holder, but a holder that works may stay. A resource that a
+    healthy outdated node serves under a former name counts as served.
 
     The time allowed is `GroundTruth.settling`, plus the hooks' queueing delay (`queueing`), plus
     one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
@@ -47,10 +53,24 @@ class Served(Invariant):
     - a lease voter is in hold-down or cannot write, or a guard is stalled;
     - a node considers all its peers dead;
     - a running node changes the system's settings or the placement;
-    - the nodes' configurations differ in who grants the system's leases, or they differ at all
-      while TCP, which a node needs to read the other's claims, is blocked;
-    - a fence blocks the system, or a node that failed before it was known to have released a data
-      point that has become exclusive.
+    - a node that failed before it was known to have released a data point that has become exclusive
+      blocks that data point.
+
+    Different configurations excuse one node from acquiring one data point, and only while:
+
+    - it has no quorum by its own server list (R1);
+    - it cannot decode the claims of a server of the system, has not stored that server's revision,
+      and TCP between the two is blocked or stalls (R2). The two may then also both keep it;
+    - the newest configuration gives the system a server that it does not list, whose claims
+      therefore cannot reach it (R2);
+    - the newest configuration fences the data point, or the connected voters whose configuration
+      admits its request are no majority (E9);
+    - it is outdated, and the newest configuration runs only on an earlier release, which sends no
+      summary, or on a server of such a release, which would not give way (R7);
+    - a revision may still be spreading: for `ROLLOUT` seconds after the connected nodes or their
+      digests changed, but only for `VACANCY` if a data point that they all list is unserved (R7).
+
+    The other nodes are excused only if such a node's placement selects it for the data point.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -60,6 +80,8 @@ class Served(Invariant):
         self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
         self._sides: dict[frozenset[str], float] = {}  # when each was last the quorum
+        self._runs: list[object] = []  # the connected nodes and their digests
+        self._runs_changed = 0.0
         self._next = 0.0
 
     def reconfigured(self, machine: Machine) -> None:
@@ -95,57 +117,66 @@ class Served(Invariant):
 
     def _check_all(self) -> None:
         now = self.world.now
-        side = [] if self.truth.lossy or now < self.truth.arrived else self._side()
+        machines = [] if self.truth.lossy or now < self.truth.arrived else self._side()
         before, self._since = self._since, {}
-        if not side:
+        runs: list[object] = [(machine.node, machine.config.digest) for machine in machines]
+        if runs != self._runs:
+            self._runs = runs
+            self._runs_changed = now
+        if not machines:
             return
         if not self.world.network.udp_only:
-            self._sides[frozenset(machine.id for machine in side)] = now
-        config = max((one.config for one in side), key=lambda one: (one.config_version, one.digest))
-        if config.digest != self._prevailing.digest:
-            self._points, before = _points(config), {}
-        self._prevailing = config
-        for name, system in config.systems.items():
-            problems = set(self._problems(side, name))
-            if problems and self._can_serve(side, system):
-                for one in problems:
-                    self._since[one] = since = before.get(one, now)
-                    if now - since > self._bound(system, side):
-                        (_, datum), problem = one
-                        raise self.violated(
-                            f"{datum} of {name} has been {problem} for {now - since:.3f} s"
-                        )
+            self._sides[frozenset(machine.id for machine in machines)] = now
+        side = QuorumSide(machines)
+        if side.newest.digest != self._prevailing.digest:
+            self._points, before = _points(side.newest), {}
+        self._prevailing = side.newest
+        for name, system in side.newest.systems.items():
+            problems = sorted(set(self._problems(side, name)))
+            if not problems or self._is_hindered(machines, system):
+                continue
+            for point, problem in problems:
+                if self._awaits_rollout(side, point, problem) or not self._can_serve(side, point):
+                    continue
+                since = self._since[point, problem] = before.get((point, problem), now)
+                if now - since > self._bound(system, machines):
+                    raise self.violated(
+                        f"{point[1]} of {name} has been {problem} for {now - since:.3f} s"
+                    )
 
-    def _problems(self, side: Collection[Machine], name: str) -> Iterator[tuple[Point, str]]:
+    def _problems(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
         """Yield each unserved, doubly served or misplaced data point, with a description."""
-        outdated = [one for one in side if not self._is_current(one)]
-        for point in self._points[name].difference(*(machine.served for machine in side)):
-            excused = self._answered(point, side) or self._awaits_absent_holder(point, side)
-            excused = excused or any(_is_left_alone(machine, point) for machine in side)
-            if not excused and not self._has_former_name(point, outdated):
-                yield point, "unserved"
-        if not self.truth.single((name, ""), *side):
+        machines, points = side.machines, self._points[name]
+        for point in points.difference(*(machine.served for machine in machines)):
+            excused = self._answered(point, machines) or self._awaits_absent_holder(point, machines)
+            excused = excused or any(_is_left_alone(machine, point) for machine in machines)
+            if not excused and not self._has_former_name(point, side.outdated):
+                yield point, UNSERVED
+        if not self.truth.single((name, ""), *machines):
             return
-        owners: dict[str, str] = {}
+        owners: dict[str, Machine] = {}
         penalties = {
             one.id: advertised_penalty(one, name)
-            for one in side
+            for one in machines
             if name in one.config.me.systems
             and one.eligibility_state(name) is EligibilityState.FIT
             and not one.leaving
         }
         lowest = min(penalties.values(), default=0)
-        for machine in side:
+        for machine in machines:
+            state = machine.eligibility_state(name)
             for datum in machine.held(name):
-                if outdated:
-                    pass  # the next owner may be one of them
-                elif machine.eligibility_state(name) is not EligibilityState.FIT:
-                    yield (name, datum), f"on ineligible node {machine.id}"
+                point = name, datum
+                if side.outdated:  # a holder that works may wait for an outdated next owner
+                    if state >= EligibilityState.FAILING and point in points:
+                        yield point, f"on unhealthy node {machine.id}"
+                elif state is not EligibilityState.FIT:
+                    yield point, f"on ineligible node {machine.id}"
                 elif penalties.get(machine.id, 0) > lowest:
-                    yield (name, datum), f"on demoted node {machine.id}"
-                if datum in owners:
-                    yield (name, datum), f"on both {owners[datum]} and {machine.id}"
-                owners[datum] = machine.id
+                    yield point, f"on demoted node {machine.id}"
+                if datum in owners and _read_each_other(owners[datum], machine):
+                    yield point, f"on both {owners[datum].id} and {machine.id}"
+                owners[datum] = machine
 
     def _awaits_absent_holder(self, point: Point, side: Collection[Machine]) -> bool:
         """Return whether a node waits for an absent peer, and is right to do so.
@@ -166,16 +197,14 @@ class Served(Invariant):
         """Return when some machines were last part of the same quorum."""
         return max((at for side, at in self._sides.items() if side.issuperset(ids)), default=0.0)
 
-    def _is_current(self, machine: Machine) -> bool:
-        return machine.config.digest == self._prevailing.digest
-
     def _has_former_name(self, point: Point, outdated: Collection[Machine]) -> bool:
-        """Return whether an outdated node serves a part of a data point under a different name."""
+        """Return whether a healthy outdated node serves part of a data point under an old name."""
         wanted = resources(self._prevailing.systems[point[0]], point[1])
         return any(
             not wanted.isdisjoint(resources(self.truth.configs.system(machine, name), datum))
             for machine in outdated
             for name, datum in machine.served
+            if machine.eligibility_state(name) < EligibilityState.FAILING
         )
 
     def _answered(self, point: Point, side: Collection[Machine]) -> bool:
@@ -198,30 +227,32 @@ class Served(Invariant):
         gone = not any(machine.beliefs.state(other).present for machine in side for other in others)
         return side if gone else []
 
-    def _can_serve(self, side: Collection[Machine], system: System) -> bool:
+    def _is_hindered(self, side: Collection[Machine], system: System) -> bool:
+        """Return whether a fault keeps a system's servers or lease voters from working."""
         servers = [one for one in side if system.name in one.config.me.systems]
         if any(self._impaired(machine, system) for machine in servers):
-            return False
-        if system.fenced or (system.exclusive and any(map(_cannot_vote, side))):
-            return False
-        if not all(self._is_current(one) or self._cooperates(one, system) for one in side):
-            return False
-        agreed = all(map(self._is_current, side))
-        worst = EligibilityState.FIT if agreed else EligibilityState.DRAINED
-        return any(
-            self._is_current(machine)
-            and machine.eligibility_state(system.name) <= worst
-            and not machine.leaving
-            and machine.placement.connected(system.name)
-            for machine in servers
-        )
+            return True
+        return system.exclusive and any(map(_cannot_vote, side))
 
-    def _cooperates(self, outdated: Machine, system: System) -> bool:
-        """Return whether an outdated node's claims can be read, and it grants what is needed."""
-        own = outdated.config.systems.get(system.name)
-        if system.exclusive and (own is None or _granting(own) != _granting(system)):
+    def _can_serve(self, side: QuorumSide, point: Point) -> bool:
+        """Return whether some node must acquire a data point, and nothing excuses it."""
+        acquirers = side.acquirers(point)
+        excused = [
+            machine
+            for machine in acquirers
+            if self.truth.isolated(machine.id) or side.is_obstructed(machine, point)
+        ]
+        is_selected = any(machine.beliefs.wants(point) for machine in excused)
+        return len(excused) < len(acquirers) and not is_selected
+
+    def _awaits_rollout(self, side: QuorumSide, point: Point, problem: str) -> bool:
+        if not (side.outdated and side.newest.revision):
             return False
-        return not self.world.network.udp_only
+        name, datum = point
+        systems = [machine.config.systems.get(name) for machine in side.outdated]
+        is_new = any(system is None or datum not in system.points for system in systems)
+        wait = VACANCY if problem == UNSERVED and not is_new else ROLLOUT
+        return self.world.now - self._runs_changed < wait
 
     def _impaired(self, machine: Machine, system: System) -> bool:
         """Return whether a machine's hooks, guard or failure detector are impaired."""
@@ -265,8 +296,8 @@ def _points(config: Config) -> dict[str, frozenset[Point]]:
     }
 
 
-def _granting(system: System) -> object:
-    return system.exclusive, system.voters, system.lease, system.data
+def _read_each_other(first: Machine, second: Machine) -> bool:
+    return not (cannot_read_claims(first, second) or cannot_read_claims(second, first))
 
 
 def _cannot_vote(machine: Machine) -> bool:

@@ -102,6 +102,11 @@ class _Lag:
 
     def _cut_off(self, kind: str) -> None:
         self._found()
+        if len(self._ids) == 2:  # a pair commits only what both nodes have accepted
+            self.faults.append(f"unusable {self._behind}@{BEGIN - 1}-{self.end}")
+            self.faults.append(f"{kind} {self._behind}@{BEGIN + 2 * COMMIT}-{self.end}")
+            self._change("force", BEGIN, EDITS)
+            return
         self.faults.append(f"{kind} {self._behind}@{BEGIN - 1}-{self.end}")
         if self._rng.random() < 0.5:
             self._changes("force", review=TIME_LIMIT)

@@ -1,0 +1,200 @@
+"""The rule for outdated nodes (R7), judged by the configurations that the machines really run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from flip.config import Config
+from flip.exclusive.lease import majority
+from flip.membership.roster import Change
+from flip.programs.runner import HookCall
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import GroundTruth, queueing
+from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
+from flip.simulation.world import World
+from flip.wire.eligibility import EligibilityState
+from flip.wire.messages import CONFIG_SUMMARIES
+
+Rank = tuple[int, bytes]
+
+STORING = 0.6  # seconds for which `alive` may wait for the state database, with some slack
+
+
+def rank_of(config: Config) -> Rank:
+    """Return a configuration's precedence."""
+    return config.config_version, config.digest
+
+
+def supersedes(rank: Rank, config: Config) -> bool:
+    """Return whether a peer of this rank makes a node outdated; equal digests never do."""
+    return rank > rank_of(config) and rank[1] != config.digest
+
+
+def is_unchanged(own: Config, newer: Config, point: Point) -> bool:
+    """Return whether both configurations let the node of `own` serve a data point identically."""
+    settings = _effective_settings(own, own.id, point)
+    return settings is not None and settings == _effective_settings(newer, own.id, point)
+
+
+def _effective_settings(config: Config, id: str, point: Point) -> object:
+    """Return how a server would serve a data point, or None if it must not."""
+    name, datum = point
+    if id not in config.servers_of(name) or datum not in config.systems[name].points:
+        return None
+    system = config.systems[name]
+    role_check = system.role_check
+    return {
+        "type": system.type,
+        "exclusive": system.exclusive,
+        "provider": system.provider,
+        "hooks": (system.alive, system.down),
+        "units": system.units,
+        "fence": system.fence,
+        "config": config.config_on(id, name, datum),
+        "members": system.points[datum].members,
+        "role check": None if role_check is None else role_check.probe,
+    }
+
+
+class QuorumSide:
+    """The machines of a connected quorum, and which of them must serve a data point.
+
+    :ivar newest: the highest-ranking configuration among them.
+    :ivar outdated: the machines for which a different one runs a superseding configuration.
+    """
+
+    def __init__(self, machines: Collection[Machine]) -> None:
+        self.machines = machines
+        self.newest = max((machine.config for machine in machines), key=rank_of)
+        ranks = {rank_of(machine.config) for machine in machines}
+        self.outdated = [
+            machine
+            for machine in machines
+            if any(supersedes(rank, machine.config) for rank in ranks)
+        ]
+
+    def acquirers(self, point: Point) -> list[Machine]:
+        """Return the up-to-date servers that can serve, or else the outdated ones that may."""
+        name = point[0]
+        worst = EligibilityState.DRAINED if self.outdated else EligibilityState.FIT
+        able = [
+            machine
+            for machine in self.machines
+            if name in machine.config.me.systems
+            and machine.eligibility_state(name) <= worst
+            and not machine.leaving
+        ]
+        up_to_date = [machine for machine in able if machine not in self.outdated]
+        chosen = up_to_date or [machine for machine in able if self._may_serve(machine, point)]
+        return [machine for machine in chosen if machine.placement.connected(name)]
+
+    def _may_serve(self, outdated: Machine, point: Point) -> bool:
+        # Files of equal rank can differ in what the digest omits, and none of them is the newest.
+        configs = [machine.config for machine in self.machines]
+        newest = [config for config in configs if rank_of(config) == rank_of(self.newest)]
+        return all(is_unchanged(outdated.config, config, point) for config in newest)
+
+    def is_obstructed(self, machine: Machine, point: Point) -> bool:
+        """Return whether a machine has one of the excuses that `Served` lists."""
+        name, datum = point
+        if datum in self.newest.systems[name].fenced:
+            return True
+        if not machine.config.servers.keys() >= {*self.newest.servers_of(name)}:
+            return True
+        if machine in self.outdated and self._yields_to_earlier_release(name):
+            return True
+        if machine.exclusive(name) and not self._has_voters(machine, point):
+            return True
+        rivals = [peer for peer in self.machines if name in peer.config.me.systems]
+        return any(cannot_read_claims(machine, peer) for peer in rivals)
+
+    def _yields_to_earlier_release(self, name: str) -> bool:
+        newest = [peer for peer in self.machines if rank_of(peer.config) == rank_of(self.newest)]
+        earlier = [peer for peer in newest if not peer.beliefs.record.features & CONFIG_SUMMARIES]
+        return earlier == newest or any(name in peer.config.me.systems for peer in earlier)
+
+    def _has_voters(self, claimant: Machine, point: Point) -> bool:
+        granting = [
+            voter for voter in self.machines if _grants(voter.config, claimant.config, point)
+        ]
+        return len(granting) >= majority(len(claimant.config.systems[point[0]].voters))
+
+
+def _grants(voter: Config, claimant: Config, point: Point) -> bool:
+    """Return whether a voter's configuration admits a claimant's request (E9)."""
+    name, datum = point
+    wanted, own = claimant.systems[name], voter.systems.get(name)
+    if own is None or voter.id not in own.voters or claimant.id not in voter.servers_of(name):
+        return False
+    is_open = datum in own.points and datum not in own.fenced
+    return is_open and own.voters == wanted.voters and own.lease >= wanted.lease
+
+
+def cannot_read_claims(reader: Machine, peer: Machine) -> bool:
+    """Return whether a node lacks a data list of a peer's claims, and has no way to get it."""
+    if not reader.world.network.hinders_tcp(reader.address, peer.address):
+        return False
+    revision = max(peer.config.revision, 1)  # the first revision has the file that all nodes ran
+    is_stored = revision < reader.config.revision and revision in reader.disk.revisions
+    return not is_stored and reader.beliefs.lacks_data_list(peer.id)
+
+
+class OnlyUnchanged(Invariant):
+    """R7: an outdated node acquires only what the newest configuration leaves unchanged.
+
+    A node that knows of a present peer with a superseding configuration never starts `alive` for a
+    data point that the newest such configuration has removed or changed, or for whose system it no
+    longer lists the node. It may repeat `alive` for what it holds, retry a failed one, and run one
+    that it had queued before it knew: for `queueing` plus `STORING` seconds.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self._newest: dict[Machine, tuple[Rank, float]] = {}  # that each node knows, and since when
+
+    def process_changed(self, machine: Machine) -> None:
+        """Forget what an earlier run knew."""
+        if machine.node is None:
+            self._newest.pop(machine, None)
+
+    def roster_changed(self, machine: Machine, change: Change) -> None:
+        """Follow the newest configuration that the node knows to be present."""
+        record = change.record
+        if machine.node is None or record is None:
+            return
+        rank = record.config_version, record.config_digest
+        if machine in self._newest or supersedes(rank, machine.config):
+            self._update(machine)
+
+    def _update(self, machine: Machine) -> None:
+        ranks = machine.beliefs.present_ranks()
+        if not any(supersedes(rank, machine.config) for rank in ranks):
+            self._newest.pop(machine, None)
+        elif machine not in self._newest or self._newest[machine][0] != max(ranks):
+            self._newest[machine] = max(ranks), self.world.now
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Check an acquisition by a node that knows that it is outdated."""
+        if call.event != "alive" or machine not in self._newest:
+            return
+        self._update(machine)
+        point, beliefs = (call.system, call.datum), machine.beliefs
+        if machine not in self._newest or beliefs.is_held(point) or beliefs.is_retry(point):
+            return
+        rank, since = self._newest[machine]
+        system = self.truth.configs.system(machine, call.system)
+        assert system is not None
+        if self.world.now - since <= queueing(system, (machine,)) + STORING:
+            return
+        if not any(is_unchanged(machine.config, newer, point) for newer in self._configs_of(rank)):
+            raise self.violated(
+                f"{machine.id} acquires {call.datum} of {call.system}, although it has known for"
+                f" {self.world.now - since:.3f} s of a newer configuration that changes this"
+            )
+
+    def _configs_of(self, rank: Rank) -> Iterable[Config]:
+        """Return every configuration of a rank that any machine has run."""
+        machines = self.world.machines.values()
+        periods = (period for machine in machines for period in self.truth.configs.periods(machine))
+        return (period.config for period in periods if rank_of(period.config) == rank)
