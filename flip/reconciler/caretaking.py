@@ -19,7 +19,7 @@ from flip.membership.roster import Roster
 from flip.reconciler.config_ranks import ConfigRanks
 from flip.reconciler.summaries import unchanged_data
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import CONFIG_SUMMARIES, Status
 from flip.wire.summaries import (
     COMPLETE,
@@ -167,7 +167,7 @@ class Caretaking:
             return False
         phases: tuple[Phase, ...] = (Phase.TAKING,)
         if self.may_acquire(system, datum):
-            if self._ability(self._roster.me, system) is not Ability.BROKEN:
+            if not self.is_broken(system):
                 return False
             phases = (Phase.TAKING, Phase.HELD)
         return any(
@@ -182,7 +182,7 @@ class Caretaking:
         if self._config.systems[system].type != "failover":
             return False
         differing = self._ranks.differing()
-        if not differing or self._ability(self._roster.me, system) is not Ability.BROKEN:
+        if not differing or not self.is_broken(system):
             return False
         for id in differing:
             if self._is_able_caretaker(id, system):
@@ -190,6 +190,29 @@ class Caretaking:
                 if Phase.TAKING in phases or Phase.HELD in phases:
                     return True
         return False
+
+    def is_in_the_way(self, system: str, datum: str, claims: Mapping[str, Phase]) -> bool:
+        """Return whether an up-to-date server may be waiting for this node to drop a claim.
+
+        The usual rules miss two cases. A data point that the newest configuration lacks may live on
+        under a different name, and a replica may have become a data point with a single owner.
+        """
+        received = self.received
+        if received is None:
+            return False
+        if datum not in self._newest_data.get(system, NOBODY):
+            return any(
+                self._is_able(id, name)
+                for name in received.summary.systems
+                for id in self._up_to_date_servers(name)
+            )
+        if self._config.systems[system].type in ONE_OWNER or datum in self.duty(system).data:
+            return False
+        return any(claims.get(id) is Phase.TAKING for id in self._up_to_date_servers(system))
+
+    def is_broken(self, system: str) -> bool:
+        """Return whether this node serves a system only if no other node is able to."""
+        return self._ability(self._roster.me, system) is Ability.BROKEN
 
     def comparisons(self) -> bytes:
         """Return `Record.comparisons`; it is limited, so that the record still fits a datagram."""
@@ -228,9 +251,11 @@ class Caretaking:
     def _compare(self) -> None:
         self._duties.clear()
         self._unchanged: dict[str, _Unchanged] = {}
+        self._newest_data: dict[str, frozenset[str]] = {}
         if self._received is None:
             return
         for name, newer in self._received.summary.systems.items():
+            self._newest_data[name] = frozenset(newer.data)
             if not all(id in self._roster for id in newer.servers):
                 continue  # a server whose claims cannot arrive here may hold anything (R2)
             if data := unchanged_data(self._config, name, newer):
@@ -285,6 +310,13 @@ class Caretaking:
 
     def _has_compared(self, id: str, system: str) -> bool:
         return comparison_of(self._roster[id].record, system) is not None
+
+    def _is_able(self, id: str, system: str) -> bool:
+        """Return whether a peer can serve a system, which this node need not know."""
+        record = self._roster[id].record
+        if record is None or record.status == Status.LEAVING:
+            return False
+        return ability(eligibility_state(record, system)) is Ability.ABLE
 
     def _ability(self, id: str, system: str) -> Ability:
         record = self._roster[id].record

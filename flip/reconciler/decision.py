@@ -42,7 +42,8 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
     :param blocked: a peer's claim is more than an intention to acquire; or it may be, while this
         node has not started and no lease decides.
     :param served_elsewhere: a present peer holds the data point or is acquiring it; or one whose
-        claims are unreadable can serve, and has a higher-ranked configuration (R7).
+        claims are unreadable can serve, and has a higher-ranked configuration; or such a peer may
+        need its resource for a different data point (R7).
     :param outranked: a peer that holds or is acquiring it, or must be assumed to, has a
         higher-ranked configuration, or is a caretaker to which this node gives way (R7); or all
         claimants are only acquiring it, this node has not started, and a peer wins the tie (R2).

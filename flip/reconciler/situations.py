@@ -75,6 +75,7 @@ class Situations:
             claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
             planning,
+            not planning and self._is_in_the_way(datum, holding),
             permitted,
             checked,
         )
@@ -134,6 +135,16 @@ class Situations:
     def _displaced(self) -> bool:
         return self._superseded and self.cluster_view.displaced(self.system.name)
 
+    def _is_in_the_way(self, datum: str, holding: Holding) -> bool:
+        """Return whether this outdated node blocks a peer with something that it cannot serve."""
+        view, name = self.cluster_view, self.system.name
+        if view.caretaking.received is None:
+            return False
+        is_useless = holding.phase is Phase.UNSURE or view.caretaking.is_broken(name)
+        return is_useless and view.caretaking.is_in_the_way(
+            name, datum, view.claimants(name, datum)
+        )
+
     def _rivals(self, datum: str) -> RivalClaims:
         view = self.cluster_view
         summarize = view.rivals if self.system.type in ONE_OWNER else view.obstacle_rivals
@@ -146,6 +157,7 @@ class Situations:
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
         assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
+        is_in_the_way = self._is_in_the_way(datum, holding)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -158,9 +170,10 @@ class Situations:
             ending=self.ending or self.excluded or (name, datum) in cluster_view.yielded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),
-            served_elsewhere=rivals.served or self._superseded,
+            served_elsewhere=rivals.served or self._superseded or is_in_the_way,
             outranked=rivals.outranked
             or self._displaced
+            or is_in_the_way
             or (begins and not (rivals.blocked or rivals.first)),
             outranking=rivals.outranking,
             heir_ready=self._is_heir_ready(datum, holding, assigned=assigned),

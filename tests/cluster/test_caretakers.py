@@ -4,7 +4,16 @@ import json
 from copy import deepcopy
 from itertools import product
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_key, not_
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+    has_key,
+    not_,
+)
 
 from flip.reconciler import summary_exchange
 from flip.reconciler.alarms import ROLLOUT
@@ -69,6 +78,56 @@ class FilesCase(LaggingCase):
         began = self.world.now
         self.world.run(SETTLING)
         assert_that(self.hooks_since(began), empty())
+
+
+class SuccessorTests(FilesCase):
+    """The newer file of n0 has the resource of d1, which n1 runs, in a different form."""
+
+    def run_older(self, **settings):
+        file = two_servers(check=[CHECK], **settings)
+        self.run_files(n0=file, n1=file, n2=file)
+        self.world.network.udp_only = False
+        return file
+
+    def restart(self, id, file):
+        self.world[id].reboot()
+        self.files[id] = file
+        self.start_nodes(id)
+
+    def regrouped(self, file):
+        group = {"id": "group", "members": ["d1"]}
+        return with_data(file, "d0", group, "d2", "d3") | {"config_version": 1}
+
+    def test_leftover_is_released_for_its_successor(self):
+        file = self.run_older()
+        self.restart("n0", self.regrouped(file))
+        self.restart("n1", file)
+        self.world.await_served("n0", {"d0", "group", "d2", "d3"}, SETTLING)
+
+    def test_only_a_broken_holder_releases_for_the_successor(self):
+        file = self.run_older()
+        self.restart("n0", self.regrouped(file))
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), has_entries(n1={"d1", "d3"}))
+        self.fault("fail-check n1")
+        assert_that(holdings(self.world), has_entries(n0={"d0", "group", "d2", "d3"}))
+
+    def test_leftover_stays_while_no_up_to_date_server_can_serve(self):
+        file = self.run_older()
+        self.world["n1"].kill()
+        self.restart("n0", self.regrouped(file))
+        self.world["n0"].check_faults.fails.add("ip")
+        self.world["n2"].kill()
+        self.world.run(SETTLING)
+        self.start_nodes("n1")
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world)["n1"], has_item("d1"))
+
+    def test_leftover_replica_is_released_for_a_single_owner(self):
+        file = self.run_older(type="replicate")
+        self.restart("n0", with_system(file, type="failover") | {"config_version": 1})
+        self.restart("n1", file)
+        self.world.await_served("n0", DATA, SETTLING)
 
 
 class NewerArbiterTests(FilesCase):
