@@ -95,7 +95,8 @@ class Situations:
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""
-        due = holding.cleaning and datum not in self.placement.wanted and self.acting
+        is_pending = holding.cleaning and holding.phase is None
+        due = is_pending and datum not in self.placement.wanted and self.acting
         return due and not self.ending and not self.left_to_cohost(datum, holding, table)
 
     def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:

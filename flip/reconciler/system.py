@@ -535,9 +535,8 @@ class SystemReconciler:
             step is Step.REST and self._announcing(datum, holding)
         ):
             return "alive"
-        if (step is Step.RELEASE and holding.phase is Phase.RELEASING) or (
-            holding.phase is None and now.cleanable(datum, holding, self._resource_table)
-        ):
+        releases = step is Step.RELEASE and holding.phase is Phase.RELEASING
+        if releases or now.cleanable(datum, holding, self._resource_table):
             return "down"
         return None
 

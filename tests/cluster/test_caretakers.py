@@ -2,13 +2,14 @@
 
 import json
 from copy import deepcopy
-from itertools import product
+from itertools import count, product
 
 from hamcrest import (
     assert_that,
     contains_string,
     empty,
     equal_to,
+    greater_than,
     has_entries,
     has_item,
     has_key,
@@ -112,7 +113,7 @@ class SuccessorTests(FilesCase):
         self.fault("fail-check n1")
         assert_that(holdings(self.world), has_entries(n0={"d0", "group", "d2", "d3"}))
 
-    def test_leftover_stays_while_no_up_to_date_server_can_serve(self):
+    def return_beside_a_broken_server(self):
         file = self.run_older()
         self.world["n1"].kill()
         self.restart("n0", self.regrouped(file))
@@ -120,6 +121,15 @@ class SuccessorTests(FilesCase):
         self.world["n2"].kill()
         self.world.run(SETTLING)
         self.start_nodes("n1")
+
+    def test_waiting_claim_with_a_pending_cleanup_causes_no_busy_loop(self):
+        self.return_beside_a_broken_server()
+        end, steps = self.world.now + SETTLING, count()
+        self.world.run_until(lambda: next(steps) > 3000 or self.world.now > end, 2 * SETTLING)
+        assert_that(self.world.now, greater_than(end))
+
+    def test_leftover_stays_while_no_up_to_date_server_can_serve(self):
+        self.return_beside_a_broken_server()
         self.world.run(SETTLING)
         assert_that(holdings(self.world)["n1"], has_item("d1"))
 
