@@ -52,6 +52,8 @@ class Duty(NamedTuple):
     :ivar passed_over: the peers that it stands in for, whatever its own placement assigns to them.
     :ivar overruled: those of them whose claims are no reason to yield, or not to claim.
     :ivar broken: those of `overruled` that serve only because no other node does.
+    :ivar unyielding: the peers that keep what they hold although this node claims it. An earlier
+        version gives way only to a configuration that outranks its own.
     """
 
     data: frozenset[str] = NOBODY
@@ -59,6 +61,7 @@ class Duty(NamedTuple):
     passed_over: frozenset[str] = NOBODY
     overruled: frozenset[str] = NOBODY
     broken: frozenset[str] = NOBODY
+    unyielding: frozenset[str] = NOBODY
 
 
 NO_DUTY = Duty()
@@ -279,7 +282,10 @@ class Caretaking:
             for id in overruled
             if self.has_summaries(id) and self._ability(id, system) > best is Ability.ABLE
         )
-        return Duty(data, True, others, overruled, broken)
+        unyielding = frozenset(
+            id for id in others if not self.has_summaries(id) and not self._ranks.is_outdated(id)
+        )
+        return Duty(data, True, others, overruled, broken, unyielding)
 
     def _up_to_date_servers(self, system: str) -> list[str]:
         newer = self.newest_system(system)

@@ -499,13 +499,14 @@ class ClusterView:
         outranking = rival is None or all(map(is_overruled, chain((rival,), lasting)))
         # A claim ahead of a partner's release keeps a broken stand-in out of the gap.
         follows_partner = duty.caretaker and not outranked and phases <= HANDING_OVER
+        kept = any(claims.get(id) is Phase.HELD for id in duty.unyielding)
         return RivalClaims(
             contested=True,
             # An obstacle may probe the network, where the current owner would answer.
             blocked=phases != {Phase.TAKING} or self.obstacle(system, datum) is not None,
             served=served,
             outranked=outranked,
-            outranking=outranking or follows_partner,
+            outranking=(outranking or follows_partner) and not kept,
             first=claims.keys() - duty.broken <= self._later(system),
             vacant=rival is None,
         )
