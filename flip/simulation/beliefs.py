@@ -137,10 +137,11 @@ class Beliefs:
         return set(self._parts.reconciler.cluster_view.eligibility_states(system).values())
 
     def knows_eligible_node(self, system: str) -> bool:
-        """Return whether a server is eligible, and not known to be outdated (R7)."""
+        """Return whether a server is eligible, and the node does not stand in for it (R7)."""
         view = self._parts.reconciler.cluster_view
         states = view.eligibility_states(system)
-        return any(states[id] is EligibilityState.FIT for id in states.keys() - view.ranks.behind())
+        servers = states.keys() - view.passed_over(system)
+        return any(states[id] is EligibilityState.FIT for id in servers)
 
     def defers_to_primary(self, system: str) -> bool:
         """Return whether the node excludes itself, because a different one is or was primary."""

@@ -227,7 +227,7 @@ class NoNeedlessMove(Invariant):
     The node's own view is used. If all present servers of a system advertise that they are
     unhealthy and `all_unfit` is "stay", the node does not start `down` for a data point that only
     it holds. A node that is drained or waiting for failback acquires nothing while another node is
-    eligible and not outdated. Exempt are the `delay` during which changes are batched into one
+    eligible under R7. Exempt are the `delay` during which changes are batched into one
     placement, and `alive` in an exclusive system, which the guard may start after some time. For
     the same reason, a release there may be justified by the view in which it was decided.
     """

@@ -199,13 +199,20 @@ class Served(Invariant):
 
     def _has_former_name(self, point: Point, outdated: Collection[Machine]) -> bool:
         """Return whether a healthy outdated node serves part of a data point under an old name."""
-        wanted = resources(self._prevailing.systems[point[0]], point[1])
         return any(
-            not wanted.isdisjoint(resources(self.truth.configs.system(machine, name), datum))
+            machine.eligibility_state(name) < EligibilityState.FAILING
             for machine in outdated
-            for name, datum in machine.served
-            if machine.eligibility_state(name) < EligibilityState.FAILING
+            for name in self._systems_with_resource(machine, point)
         )
+
+    def _systems_with_resource(self, machine: Machine, point: Point) -> set[str]:
+        """Return the systems in which a machine serves part of a data point, under any name."""
+        wanted = resources(self._prevailing.systems[point[0]], point[1])
+        return {
+            name
+            for name, datum in machine.served
+            if not wanted.isdisjoint(resources(self.truth.configs.system(machine, name), datum))
+        }
 
     def _answered(self, point: Point, side: Collection[Machine]) -> bool:
         """Return whether `on_conflict` blocks an address because another host has it."""
@@ -213,7 +220,8 @@ class Served(Invariant):
         if addressing is None or addressing.on_conflict != "wait":
             return False
         foreign_hosts = self.world.foreign_hosts
-        return any(point in other.served for other in self.world.machines.values()) or any(
+        machines = self.world.machines.values()
+        return any(self._systems_with_resource(other, point) for other in machines) or any(
             address.ip in foreign_hosts
             for machine in side
             for address in machine.placement.addresses_of(point)

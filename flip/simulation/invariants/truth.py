@@ -279,7 +279,10 @@ class GroundTruth(WorldObserver):
                 self._since[id] = self.world.now
 
     def quorum_side(self) -> list[str]:
-        """Return a quorum of machines that reach each other and no other machine, or []."""
+        """Return a quorum of machines that reach each other and no other machine, or [].
+
+        A machine whose own server list needs a larger quorum does not count: it cannot vote (D3).
+        """
         for id in self._ids_running():
             side = self.neighbours(id)
             if side.bit_count() >= self.world.needed(id):
@@ -287,7 +290,8 @@ class GroundTruth(WorldObserver):
                 # A node that has left runs until its state hooks finish, but is in no quorum.
                 members = [one for one in ids if not self.world.machines[one].has_left]
                 closed = all(self.neighbours(other) == side for other in ids)
-                return members if closed and len(members) >= self.world.needed(id) else []
+                voters = [voter for voter in members if self.world.needed(voter) <= len(members)]
+                return members if closed and len(voters) >= self.world.needed(id) else []
         return []
 
 
