@@ -194,24 +194,19 @@ class Caretaking:
                     return True
         return False
 
-    def is_in_the_way(self, system: str, datum: str, claims: Mapping[str, Phase]) -> bool:
+    def is_in_the_way(self, system: str, datum: str) -> bool:
         """Return whether an up-to-date server may be waiting for this node to drop a claim.
 
-        The usual rules miss two cases. A data point that the newest configuration lacks may live on
-        under a different name, and a replica may have become a data point with a single owner.
+        It need not claim the data point first if that has a different name or system type by now.
         """
-        received = self.received
-        if received is None:
+        received, unchanged = self.received, self._unchanged.get(system)
+        if received is None or (unchanged is not None and datum in unchanged.data):
             return False
-        if datum not in self._newest_data.get(system, NOBODY):
-            return any(
-                self._is_able(id, name)
-                for name in received.summary.systems
-                for id in self._up_to_date_servers(name)
-            )
-        if self._config.systems[system].type in ONE_OWNER or datum in self.duty(system).data:
-            return False
-        return any(claims.get(id) is Phase.TAKING for id in self._up_to_date_servers(system))
+        is_listed = datum in self._newest_data.get(system, NOBODY)
+        names = [system] if is_listed else [*received.summary.systems]
+        return any(
+            self._is_able(id, name) for name in names for id in self._up_to_date_servers(name)
+        )
 
     def is_broken(self, system: str) -> bool:
         """Return whether this node serves a system only if no other node is able to."""

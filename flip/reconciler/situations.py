@@ -142,9 +142,7 @@ class Situations:
         if view.caretaking.received is None:
             return False
         is_useless = holding.phase is Phase.UNSURE or view.caretaking.is_broken(name)
-        return is_useless and view.caretaking.is_in_the_way(
-            name, datum, view.claimants(name, datum)
-        )
+        return is_useless and view.caretaking.is_in_the_way(name, datum)
 
     def _rivals(self, datum: str) -> RivalClaims:
         view = self.cluster_view

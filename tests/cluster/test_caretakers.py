@@ -133,6 +133,15 @@ class SuccessorTests(FilesCase):
         self.world.run(SETTLING)
         assert_that(holdings(self.world)["n1"], has_item("d1"))
 
+    def test_leftover_of_a_single_owner_is_released_for_the_replicas(self):
+        file = self.run_older()
+        self.world["n1"].reboot()
+        self.world.run(0.1)
+        replicated = with_system(file, type="replicate") | {"config_version": 1}
+        self.world.reload("n0", self.world.configure(replicated))
+        self.start_nodes("n1")
+        self.world.await_served("n0", DATA, SETTLING)
+
     def test_leftover_replica_is_released_for_a_single_owner(self):
         file = self.run_older(type="replicate")
         self.restart("n0", with_system(file, type="failover") | {"config_version": 1})
