@@ -129,6 +129,7 @@ class MissedDown(Invariant):
     rotation lets nodes that were partitioned themselves regain quorum. The check is suspended
     during random packet loss, and until the last delayed packet has arrived, because that packet
     may revive the node. For a node that announced a restart, it begins after the grace period.
+    An outdated node cannot declare a server down that too many of its peers have removed.
 
     This bound always holds. `flip.simulation.bounds` measures the time within which a killed node
     is declared down in 99 of 100 runs.
@@ -176,7 +177,7 @@ class MissedDown(Invariant):
     def _check(self, member: str, side: list[str]) -> None:
         for id in side:
             state = self.world.machines[id].beliefs.state(member)
-            if state.present:
+            if state.present and self.truth.can_declare_down(id, member, side):
                 raise self.violated(
                     f"{id} sees {member} as {state.value} although it has been unreachable for"
                     f" {self.truth.calm:.3f} s"

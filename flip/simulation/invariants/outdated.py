@@ -102,6 +102,9 @@ class QuorumSide:
             return True
         if not machine.config.servers.keys() >= {*self.newest.servers_of(name)}:
             return True
+        absent = {*machine.config.servers_of(name)} - {peer.id for peer in self.machines}
+        if any(machine.beliefs.state(id).present for id in absent):
+            return True
         if machine in self.outdated and self._yields_to_earlier_release(name):
             return True
         if machine.exclusive(name) and not self._has_voters(machine, point):

@@ -63,6 +63,7 @@ class Served(Invariant):
       and TCP between the two is blocked or stalls (R2). The two may then also both keep it;
     - the newest configuration gives the system a server that it does not list, whose claims
       therefore cannot reach it (R2);
+    - it lists a server of the system that its peers have removed, and so do not vote down (R2);
     - the newest configuration fences the data point, or the connected voters whose configuration
       admits its request are no majority (E9);
     - it is outdated, and the newest configuration runs only on an earlier release, which sends no
@@ -71,6 +72,7 @@ class Served(Invariant):
       digests changed, but only for `VACANCY` if a data point that they all list is unserved (R7).
 
     The other nodes are excused only if such a node's placement selects it for the data point.
+    Nothing is checked while one running node does not list another, because they are not connected.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -232,8 +234,13 @@ class Served(Invariant):
         machines, ids = self.world.machines, self.truth.quorum_side()
         side = [machines[id] for id in ids]
         others = {*machines, *self.world.base.servers} - set(ids)
-        gone = not any(machine.beliefs.state(other).present for machine in side for other in others)
-        return side if gone else []
+        awaits_verdict = any(
+            machine.beliefs.state(other).present
+            and self.truth.can_declare_down(machine.id, other, ids)
+            for machine in side
+            for other in others
+        )
+        return [] if awaits_verdict else side
 
     def _is_hindered(self, side: Collection[Machine], system: System) -> bool:
         """Return whether a fault keeps a system's servers or lease voters from working."""

@@ -278,6 +278,11 @@ class GroundTruth(WorldObserver):
                 self._reached[id], self._needed[id] = reached, needed
                 self._since[id] = self.world.now
 
+    def can_declare_down(self, id: str, member: str, side: Iterable[str]) -> bool:
+        """Return False if too few machines of a side still list a member to convince this one."""
+        listing = [member in self.world.machines[voter].config.servers for voter in side]
+        return all(listing) or sum(listing) >= self.world.needed(id)
+
     def quorum_side(self) -> list[str]:
         """Return a quorum of machines that reach each other and no other machine, or [].
 
