@@ -111,7 +111,11 @@ def availability(node: NodeParts) -> Availability:
         hosts |= dict.fromkeys(absent, ServerView("is absent"))
         configured = layout(revision.file) if absent else configured
     transitions = {name: node.moves.handovers.of(one) for name, one in config.systems.items()}
-    return Availability(verdict(config, configured, hosts, transitions), absent)
+    assessment = verdict(config, configured, hosts, transitions)
+    is_removed = node.reconciler.cluster_view.caretaking.is_removed
+    for name, found in assessment.data.items():
+        found["unserved"] = [datum for datum in found["unserved"] if not is_removed(name, datum)]
+    return Availability(assessment, absent)
 
 
 def server_view(node: NodeParts, member: Member) -> ServerView:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from flip.config import Config
+from flip.config.build import ABOVE_FILES
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
 from flip.membership.roster import Roster
@@ -207,6 +208,16 @@ class Caretaking:
         return any(
             self._is_able(id, name) for name in names for id in self._up_to_date_servers(name)
         )
+
+    def is_removed(self, system: str, datum: str) -> bool:
+        """Return whether a later revision is known to lack a data point.
+
+        A file does not count, because it may prevail by accident.
+        """
+        received = self.received
+        if received is None or received.summary.config_version < ABOVE_FILES:
+            return False
+        return datum not in self._newest_data.get(system, NOBODY)
 
     def is_broken(self, system: str) -> bool:
         """Return whether this node serves a system only if no other node is able to."""

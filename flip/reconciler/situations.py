@@ -137,12 +137,16 @@ class Situations:
         return self._superseded and self.cluster_view.displaced(self.system.name)
 
     def _is_in_the_way(self, datum: str, holding: Holding) -> bool:
-        """Return whether this outdated node blocks a peer with something that it cannot serve."""
+        """Return whether this outdated node must drop a data point that it may not acquire.
+
+        It does if it cannot serve it, or if a peer may have taken it over under a different name.
+        """
         view, name = self.cluster_view, self.system.name
         if view.caretaking.received is None:
             return False
         is_useless = holding.phase is Phase.UNSURE or view.caretaking.is_broken(name)
-        return is_useless and view.caretaking.is_in_the_way(name, datum)
+        is_duplicate = view.ranks.separated and self.system.type in ONE_OWNER
+        return (is_useless or is_duplicate) and view.caretaking.is_in_the_way(name, datum)
 
     def _rivals(self, datum: str) -> RivalClaims:
         view = self.cluster_view

@@ -1,6 +1,5 @@
 """An outdated node serves what is unchanged while no up-to-date server can (R7)."""
 
-import json
 from copy import deepcopy
 from itertools import count, product
 
@@ -23,7 +22,7 @@ from flip.wire.claims import Phase
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.lagging import LaggingCase
 from tests.cluster.test_stand_ins import CHECK
-from tests.reconfiguration.case import with_data, with_system
+from tests.reconfiguration.case import renamed, with_data, with_system
 
 DATA = {"d0", "d1", "d2", "d3"}
 SHARES = {"n0": {"d0", "d2"}, "n1": {"d1", "d3"}, "n2": set()}
@@ -198,6 +197,7 @@ class NewerArbiterTests(FilesCase):
         changed = {"id": "d2", "config": {"port": 1}}
         self.beside_arbiter(lambda file: with_data(file, "d0", "d1", changed))
         assert_that(self.served(), equal_to({"d0", "d1"}))
+        assert_that(self.problems("n0")["unserved"], contains_string("d2, d3"))
 
     def test_change_that_the_digest_omits_is_noticed(self):
         self.beside_arbiter(lambda file: with_system(file, config={"interface": "eth1"}))
@@ -409,10 +409,8 @@ class ThreeFilesTests(FilesCase):
     def test_holder_under_a_former_name_is_awaited(self):
         """The arbiter's file has taken back the rename that n1 still runs."""
         file = two_servers(type="failover")
-        renamed = json.loads(json.dumps(file).replace('["ip"]', '["web"]'))
-        renamed["cluster"]["system"] = {"web": file["cluster"]["system"]["ip"]}
-        renamed |= {"config_version": 1}
-        self.prepare(n0=file, n1=renamed, n2=renamed)
+        between = renamed(file) | {"config_version": 1}
+        self.prepare(n0=file, n1=between, n2=between)
         self.start_nodes("n1", "n2")
         self.world.run(SETTLING)
         assert_that(self.world["n1"].held("web"), equal_to(DATA))
@@ -462,6 +460,19 @@ class LaggingRevisionTests(LaggingCase):
             self.fault("reboot n0", 9)
             assert_that(holdings(self.world)["n1"] - {"d3"}, equal_to({"d0", "d1", "d2"}))
             self.hole.restore()
+
+    def test_resources_under_a_former_name_are_released_after_a_verdict(self):
+        """The up-to-date server has acquired them under the new name meanwhile."""
+        file = two_servers()
+        self.launch(file)
+        self.commit(file | {"ping_timeout": 1600}, 5)
+        self.black_hole("n1", total=True)
+        self.commit(renamed(file), 2 * ROLLOUT)
+        assert_that(holdings(self.world), has_entries(n1=SHARES["n1"]))
+        self.during("freeze n1", 5)
+        assert_that(self.world["n0"].held("web"), equal_to(DATA))
+        assert_that(holdings(self.world), has_entries(n1=set()))
+        assert_that(self.problems("n1"), not_(has_key("unserved")))
 
     def test_ordinary_rollout_sends_no_summary(self):
         self.patch(summary_exchange.SummaryFetcher, "_begin", lambda *_: self.fail("fetched"))
