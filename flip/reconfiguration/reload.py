@@ -362,6 +362,7 @@ class Reload:
         if differs:
             await self._switch(loaded)
         self.loaded = loaded
+        self._fingerprint = None, ""  # or it would keep the previous settings in memory
         if differs or loaded.missing != before.missing:
             call_each(self._program_observers)
         if not differs:
