@@ -16,6 +16,7 @@ HISTORY = {
     "loaded",  # includes the file as it was last read
     "page",  # the stored consensus state
     "record",  # the gossiped state, which is still incomplete at startup
+    "_fitting",  # the same, encoded
     "contents",  # of the state database
     "_all_due",
     "_asked",
