@@ -416,6 +416,11 @@ class ClusterView:
                     if any(phase in SERVING for phase in phases.values()):
                         yield system, member.id
 
+    def held_by(self, id: str, system: str) -> list[str]:
+        """Return the data points of a system that a peer is known to hold."""
+        claims = (self._roster[id].claims or NO_CLAIMS).get(system, {})
+        return [datum for datum, phase in claims.items() if phase is Phase.HELD]
+
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Return the claims of all peers on a data point, including peers that are absent."""
         return self._claimants[system].get(datum, {})

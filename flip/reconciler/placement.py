@@ -71,6 +71,7 @@ class SystemPlacement:
         self._due = False  # `delay` has elapsed
         self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
         self._stand_ins: dict[str, str] = {}  # by data point whose intended owner is not able
+        self._own_share: frozenset[str] = frozenset()  # those of them for which this node stands in
         self._urgent = False  # this node is broken, and hands over to those stand-ins
         self._penalties: dict[str, int] = {}  # as of the last update, without zeros
         self._penalties_changed = -math.inf
@@ -284,8 +285,27 @@ class SystemPlacement:
             waiting = [datum for datum, owner in self.owners.items() if owner not in able]
             placed = self.compute_owners(able) if able and waiting else {}
             self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
-            self.provisional = frozenset(one for one, id in self._stand_ins.items() if id == me)
+            self._own_share = frozenset(one for one, id in self._stand_ins.items() if id == me)
+        provisional = self._without_macs_in_use(self._own_share)
+        if provisional is self._own_share or provisional != self.provisional:
+            self.provisional = provisional
         self._urgent = bool(view.passed_over(name)) and me not in able | view.able_to_serve(name)
+
+    def _without_macs_in_use(self, data: frozenset[str]) -> frozenset[str]:
+        """Leave out the VIPs whose virtual MAC a working peer keeps up, although it is passed over.
+
+        With that MAC on two hosts, clients would also lose the VIPs that the peer serves.
+        """
+        system = self._system
+        if not data or system.provider is None or system.type != "failover":
+            return data
+        view = self._cluster_view
+        working = view.passed_over(system.name) & view.able_to_serve(system.name)
+        held = (datum for id in working for datum in view.held_by(id, system.name))
+        in_use = {virtual_mac(system, datum) for datum in held if datum in system.points} - {None}
+        if not in_use:
+            return data
+        return frozenset(datum for datum in data if virtual_mac(system, datum) not in in_use)
 
     def _report(self, before: Mapping[str, str]) -> None:
         now, then, data = self.owners.get, before.get, self._system.data
@@ -314,6 +334,12 @@ class SystemPlacement:
                 target=now(datum) or NOBODY,
                 source=before.get(datum, NOBODY),
             )
+
+
+def virtual_mac(system: System, datum: str) -> str | None:
+    """Return the virtual MAC of a data point of the address provider, if it has one."""
+    configured = system.points[datum].config.get("virtual_mac")
+    return str(configured).lower() if configured else None
 
 
 def check_skew(system: System) -> float:

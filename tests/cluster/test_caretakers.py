@@ -365,6 +365,25 @@ class NewerServerTests(FilesCase):
         assert_that(holdings(self.world), has_entries(n1=DATA))
         assert_that({run[0] for run in self.hooks_since(began)}, equal_to({"n1", "n2"}))
 
+    def test_stand_in_does_not_duplicate_the_virtual_mac_of_an_outdated_holder(self):
+        file = with_server(two_servers(), "n1", priority=1)
+        file["cluster"]["system"]["ip"] = {
+            "provider": "address",
+            "type": "failover",
+            "data": ["192.0.2.10"],
+            "config": {"interface": "eth0", "virtual_mac": "02:00:00:00:01:33"},
+        }
+        newer = with_data(file, "192.0.2.10", "192.0.2.11") | {"config_version": 1}
+        self.run_files(n0=file, n1=file, n2=file)
+        for id in ("n2", "n0"):
+            self.world.reload(id, self.world.configure(newer))
+        self.world.run(SETTLING)
+        assert_that(holdings(self.world), has_entries(n0=set(), n1={"192.0.2.10"}))
+        waiting = self.request("n0", "status")["troubles"][0]
+        assert_that(waiting, has_entries(code="unserved", text=contains_string("192.0.2.11")))
+        self.fault("leave n1")
+        assert_that(holdings(self.world), has_entries(n0={"192.0.2.10", "192.0.2.11"}))
+
     def test_broken_server_keeps_its_resources_if_the_outdated_one_is_broken_too(self):
         self.beside_server()
         self.fault("fail-check n1")

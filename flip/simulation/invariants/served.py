@@ -8,6 +8,7 @@ from flip.config.values import Config, System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
 from flip.reconciler.mismatch import ROLLOUT, VACANCY
+from flip.reconciler.placement import virtual_mac
 from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources
@@ -38,7 +39,8 @@ class Served(Invariant):
     `failing` can. An up-to-date server must then serve every data point. Without one, an outdated
     server must serve those that the newest configuration leaves unchanged for it (`is_unchanged`).
     Either takes over from an unhealthy holder, but a holder that works may stay. A resource that a
-    healthy outdated node serves under a former name counts as served.
+    healthy outdated node serves under a former name counts as served, and a VIP must wait while
+    such a node serves a different one with the same virtual MAC.
 
     The time allowed is `GroundTruth.settling`, plus the hooks' queueing delay (`queueing`), plus
     one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
@@ -152,6 +154,7 @@ class Served(Invariant):
         for point in points.difference(*(machine.served for machine in machines)):
             excused = self._answered(point, machines) or self._awaits_absent_holder(point, machines)
             excused = excused or any(_is_left_alone(machine, point) for machine in machines)
+            excused = excused or self._is_mac_in_use(point, side.outdated)
             if not excused and not self._has_former_name(point, side.outdated):
                 yield point, UNSERVED
         if not self.truth.single((name, ""), *machines):
@@ -179,6 +182,18 @@ class Served(Invariant):
                 if datum in owners and _read_each_other(owners[datum], machine):
                     yield point, f"on both {owners[datum].id} and {machine.id}"
                 owners[datum] = machine
+
+    def _is_mac_in_use(self, point: Point, outdated: Collection[Machine]) -> bool:
+        """Return whether a working outdated node serves a VIP with the same virtual MAC."""
+        name, datum = point
+        system = self._prevailing.systems[name]
+        mac = virtual_mac(system, datum) if system.provider else None
+        return mac is not None and any(
+            held in system.points and virtual_mac(system, held) == mac
+            for machine in outdated
+            if machine.eligibility_state(name) < EligibilityState.FAILING
+            for held in machine.held(name)
+        )
 
     def _awaits_absent_holder(self, point: Point, side: Collection[Machine]) -> bool:
         """Return whether a node waits for an absent peer, and is right to do so.
