@@ -108,6 +108,7 @@ class Caretaking:
         self._state_of = state_of
         self._received: ReceivedSummary | None = None
         self._duties: dict[str, Duty] = {}  # cached until any node changes
+        self._kept_together: dict[str, bool] = {}  # likewise
         self.switch(config)
 
     def switch(self, config: Config) -> None:
@@ -124,6 +125,7 @@ class Caretaking:
     def roster_changed(self) -> None:
         """Discard what was derived from the roster."""
         self._duties.clear()
+        self._kept_together.clear()
 
     @property
     def received(self) -> ReceivedSummary | None:
@@ -167,7 +169,7 @@ class Caretaking:
         It does so if it is broken, or if it could not acquire the data point itself. In that case
         a mere holder is no reason, because that peer may not be able to acquire it either.
         """
-        if not self._ranks.differing():
+        if not self._ranks.differing() or self.keeps_together(system):
             return False
         phases: tuple[Phase, ...] = (Phase.TAKING,)
         if self.may_acquire(system, datum):
@@ -185,15 +187,29 @@ class Caretaking:
         """
         if self._config.systems[system].type != "failover":
             return False
-        differing = self._ranks.differing()
-        if not differing or not self.is_broken(system):
+        if not self._ranks.differing() or not self.is_broken(system):
             return False
-        for id in differing:
+        for id in filter(self._roster.present, self._roster.others):
             if self._is_able_caretaker(id, system):
                 phases = (self._roster[id].claims or {}).get(system, {}).values()
                 if Phase.TAKING in phases or Phase.HELD in phases:
                     return True
         return False
+
+    def keeps_together(self, system: str) -> bool:
+        """Return whether this working node hands no part of a failover system to a caretaker.
+
+        That is so while it holds a data point that may not be acquired, and would stay behind.
+        """
+        if self._ranks.planning() or self._config.systems[system].type != "failover":
+            return False
+        if system not in self._kept_together:
+            me = self._roster.me
+            claims = (self._roster[me].claims or {}).get(system, {})
+            held = {datum for datum, phase in claims.items() if phase is Phase.HELD}
+            is_able = self._ability(me, system) is Ability.ABLE
+            self._kept_together[system] = is_able and not held <= self.duty(system).data
+        return self._kept_together[system]
 
     def is_in_the_way(self, system: str, datum: str) -> bool:
         """Return whether an up-to-date server may be waiting for this node to drop a claim.
@@ -203,11 +219,22 @@ class Caretaking:
         received, unchanged = self.received, self._unchanged.get(system)
         if received is None or (unchanged is not None and datum in unchanged.data):
             return False
-        is_listed = datum in self._newest_data.get(system, NOBODY)
-        names = [system] if is_listed else [*received.summary.systems]
         return any(
-            self._is_able(id, name) for name in names for id in self._up_to_date_servers(name)
+            self._is_able(id, name)
+            for name in self._successor_systems(system, datum)
+            for id in self._up_to_date_servers(name)
         )
+
+    def _successor_systems(self, system: str, datum: str) -> list[str]:
+        """Return the systems of the newest configuration that may have a data point's resource.
+
+        A summary does not name members and units, so a data point that it lacks may live on in its
+        own system, or in any that has gained one.
+        """
+        listing = [name for name, data in self._newest_data.items() if datum in data]
+        if system in listing:
+            return [system]
+        return listing or [system, *self._extended]
 
     def is_removed(self, system: str, datum: str) -> bool:
         """Return whether a later revision is known to lack a data point.
@@ -258,13 +285,17 @@ class Caretaking:
         return comparison_of(self._roster[id].record, system) == COMPLETE
 
     def _compare(self) -> None:
-        self._duties.clear()
+        self.roster_changed()
         self._unchanged: dict[str, _Unchanged] = {}
         self._newest_data: dict[str, frozenset[str]] = {}
+        self._extended: list[str] = []  # the systems that have gained a data point
         if self._received is None:
             return
         for name, newer in self._received.summary.systems.items():
             self._newest_data[name] = frozenset(newer.data)
+            own = self._config.systems.get(name)
+            if own is None or not self._newest_data[name].issubset(own.data):
+                self._extended.append(name)
             if not all(id in self._roster for id in newer.servers):
                 continue  # a server whose claims cannot arrive here may hold anything (R2)
             if data := unchanged_data(self._config, name, newer):

@@ -190,7 +190,8 @@ class Situations:
         if heir is None or not self.cluster_view.ready(heir, self.system.name, datum):
             return False
         hands_over = holding.phase is Phase.HELD and not assigned
-        if hands_over and self._waits_for_revision(heir):
+        keeps_together = self.cluster_view.caretaking.keeps_together(self.system.name)
+        if hands_over and (keeps_together or self._waits_for_revision(heir)):
             return False
         return not hands_over or self._voters_allow_handover
 

@@ -258,6 +258,26 @@ class NewerArbiterTests(FilesCase):
         self.fault("fail-check n0")
         assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
 
+    def test_failover_system_stays_together_on_a_holder_that_has_a_removed_part(self):
+        file = two_servers(check=[CHECK], type="failover")
+        self.run_files(n0=file, n1=file, n2=file)
+        self.world.reload("n2", self.world.configure(later(with_data(file, "d0", "d1"))))
+        self.fault("drain n0")
+        assert_that(holdings(self.world), has_entries(n0=DATA))
+        self.expect_rest()
+        self.fault("fail-check n0")
+        assert_that(holdings(self.world), has_entries(n0=set(), n1={"d0", "d1"}))
+
+    def test_renamed_system_is_kept_if_no_up_to_date_server_has_it(self):
+        """n1 serves a different system, so it cannot have taken these data points."""
+        file = with_server(two_servers(), "n1", systems=["other"])
+        file["cluster"]["system"]["other"] = file["cluster"]["system"]["ip"] | {"data": ["x"]}
+        self.run_files(n0=file, n1=file, n2=file)
+        for id in ("n1", "n2"):
+            self.world.reload(id, self.world.configure(renamed(file) | {"config_version": 1}))
+        self.during("freeze n0", 5)
+        assert_that(holdings(self.world), has_entries(n0=DATA))
+
     def test_arbiter_of_an_earlier_release_blocks_and_health_says_why(self):
         self.without_summaries()
         self.beside_arbiter()
@@ -379,8 +399,8 @@ class NewerServerTests(FilesCase):
             self.world.reload(id, self.world.configure(newer))
         self.world.run(SETTLING)
         assert_that(holdings(self.world), has_entries(n0=set(), n1={"192.0.2.10"}))
-        waiting = self.request("n0", "status")["troubles"][0]
-        assert_that(waiting, has_entries(code="unserved", text=contains_string("192.0.2.11")))
+        self.world.run(3 * SETTLING)  # the time that an added data point may take
+        assert_that(self.problems("n0")["unserved"], contains_string("192.0.2.11"))
         self.fault("leave n1")
         assert_that(holdings(self.world), has_entries(n0={"192.0.2.10", "192.0.2.11"}))
 
