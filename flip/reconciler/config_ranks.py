@@ -35,9 +35,13 @@ def rank_if_known(record: Record | None) -> Rank | None:
 
 
 def outdated_among(records: Mapping[str, Record]) -> set[str]:
-    """Return the nodes that do not run the highest of these records' configurations."""
-    highest = max(map(rank, records.values()), default=None)
-    return {id for id, record in records.items() if rank(record) != highest}
+    """Return the nodes that a record with a different digest outranks."""
+    ranks = {rank(record) for record in records.values()}
+    return {
+        id
+        for id, record in records.items()
+        if any(other > rank(record) and other[1] != record.config_digest for other in ranks)
+    }
 
 
 def is_failing_back(config: Config, record: Record | None, system: str) -> bool:

@@ -335,6 +335,12 @@ class NewerArbiterTests(FilesCase):
         self.beside_arbiter()
         assert_that(self.problems("n0"), has_key("no-standby"))
 
+    def test_verdict_counts_a_standby_that_differs_only_in_its_version(self):
+        file = two_servers()
+        raised = file | {"config_version": 1}
+        self.run_files(n0=raised, n1=file, n2=raised)
+        assert_that(self.problems("n0"), not_(has_key("no-standby")))
+
 
 class NewerServerTests(FilesCase):
     """n0 and the arbiter are up to date, and n1 is not."""
