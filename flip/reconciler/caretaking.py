@@ -15,6 +15,7 @@ from typing import NamedTuple
 from flip.config import Config
 from flip.config.build import ABOVE_FILES
 from flip.config.declarations import ONE_OWNER
+from flip.exclusive.lease import majority
 from flip.log import few
 from flip.membership.roster import Roster
 from flip.reconciler.config_ranks import ConfigRanks
@@ -23,6 +24,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import CONFIG_SUMMARIES, Status
 from flip.wire.summaries import (
+    BLOCKED,
     COMPLETE,
     ConfigSummary,
     SystemSummary,
@@ -246,6 +248,26 @@ class Caretaking:
             return False
         return datum not in self._newest_data.get(system, NOBODY)
 
+    def misses_end_of_fence(self) -> bool:
+        """Return whether a later revision may have lifted a fence that this node still has.
+
+        That leaves the digest unchanged, so the peers would wait for this node to acquire.
+        """
+        config = self._config
+        is_fenced = any(config.systems[name].fenced for name in config.me.systems)
+        return is_fenced and self._ranks.planning() and self._ranks.highest() > self._ranks.own
+
+    def is_fence_lifted(self, system: str, datum: str) -> bool:
+        """Return whether a later revision with the same placement lets a data point be acquired."""
+        if self._received is None:
+            return False
+        summary = self._received.summary
+        is_later = summary.config_version > self._config.config_version
+        if not is_later or summary.config_digest != self._config.digest:
+            return False
+        newer = summary.systems.get(system)
+        return newer is not None and newer.settings_of(datum) != BLOCKED
+
     def is_broken(self, system: str) -> bool:
         """Return whether this node serves a system only if no other node is able to."""
         return self._ability(self._roster.me, system) is Ability.BROKEN
@@ -255,7 +277,7 @@ class Caretaking:
         if self.received is None:
             return b""
         most = min(self._config.max_packet // PACKET_SHARE, MOST_ANNOUNCED)
-        announced = sorted(self._unchanged)[:most]
+        announced = sorted(filter(self._can_get_lease, self._unchanged))[:most]
         return encode_comparisons({name: self._unchanged[name].fingerprint for name in announced})
 
     def hindrance(self) -> str:
@@ -306,6 +328,8 @@ class Caretaking:
         return [] if newer is None else [id for id in newer.servers if id not in self._roster]
 
     def _derive_duty(self, system: str) -> Duty:
+        if not self._can_get_lease(system):
+            return NO_DUTY
         data = self._unchanged[system].data
         peers = [id for id in self._roster.others if self._roster.present(id)]
         partners = {id for id in peers if self._is_partner(id, system)}
@@ -323,6 +347,16 @@ class Caretaking:
             id for id in others if not self.has_summaries(id) and not self._ranks.is_outdated(id)
         )
         return Duty(data, True, others, overruled, broken, unyielding)
+
+    def _can_get_lease(self, name: str) -> bool:
+        """Return False if too many voters ignore this node's lease, which is longer (E9)."""
+        own = self._config.systems[name]
+        newer = self.newest_system(name)
+        if newer is None or own.lease <= newer.lease:
+            return True
+        differing = self._ranks.differing()
+        granting = [id for id in own.voters if self._roster.present(id) and id not in differing]
+        return len(granting) >= majority(len(own.voters))
 
     def _up_to_date_servers(self, system: str) -> list[str]:
         newer = self.newest_system(system)

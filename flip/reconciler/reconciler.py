@@ -321,8 +321,10 @@ class Reconciler:
         return self.systems[name].system.fenced if name in self.systems else frozenset()
 
     def _fence(self, name: str, datum: str) -> str | None:
-        fenced = datum in self._fenced(name)
-        return "a lease from an earlier configuration may not have expired yet" if fenced else None
+        is_fenced = datum in self._fenced(name)
+        if not is_fenced or self.cluster_view.caretaking.is_fence_lifted(name, datum):
+            return None
+        return "a lease from an earlier configuration may not have expired yet"
 
     @property
     def holds_outdated(self) -> bool:

@@ -34,10 +34,6 @@ def unchanged_data(config: Config, name: str, newer: SystemSummary) -> frozenset
     if config.id not in newer.servers or name not in config.me.systems:
         return frozenset()
     own = _summarize_system(config, config.systems[name], config.id, ())
-    if own.lease > newer.lease:
-        return (
-            frozenset()
-        )  # up-to-date voters grant only a lease that is no longer than theirs (E9)
     return frozenset(
         datum
         for datum in set(own.data).intersection(newer.data)

@@ -1,4 +1,4 @@
-"""Sends and fetches configuration summaries over UDP, while a mismatch persists (R7).
+"""Sends and fetches configuration summaries over UDP, for nodes that stay behind (R7).
 
 A node may be outdated because TCP does not work, so a summary travels in datagrams, one part per
 request. It also has the data lists that a node needs to read the sender's claims.
@@ -168,12 +168,12 @@ class SummaryFetcher:
     def _sources(self) -> list[_Source]:
         """Return the peers whose summary this node needs."""
         ranks = self._cluster_view.ranks
-        if not ranks.mismatch_persists:
-            return []
-        ids = [id for id in ranks.differing() if self._roster[id].missing]
-        is_fresh = self._clock.seconds() < self._fresh_until
-        if not ranks.planning() and not (is_fresh and self._caretaking.received):
-            ids = ranks.newest() + ids
+        ids = ranks.newest() if self._caretaking.misses_end_of_fence() else []
+        if ranks.mismatch_persists:
+            is_fresh = self._clock.seconds() < self._fresh_until
+            if not ranks.planning() and not (is_fresh and self._caretaking.received):
+                ids = ranks.newest()
+            ids += [id for id in ranks.differing() if self._roster[id].missing]
         records = (self._roster[id].record for id in ids if self._caretaking.has_summaries(id))
         return [_Source(record.member, record.boot, rank(record)) for record in records if record]
 
@@ -232,7 +232,7 @@ class SummaryFetcher:
     def _deliver(self, transfer: _Transfer, summary: ConfigSummary) -> None:
         ranks = self._cluster_view.ranks
         is_newest = (summary.config_version, summary.config_digest) == ranks.highest()
-        if is_newest and not ranks.planning():
+        if is_newest and ranks.highest() > ranks.own:
             source = transfer.source
             self._cluster_view.learn_summary(ReceivedSummary(source.id, source.boot, summary))
             self._checksum = transfer.checksum

@@ -168,6 +168,12 @@ class NewerArbiterTests(FilesCase):
         self.beside_arbiter(type="replicate")
         assert_that(holdings(self.world), has_entries(n0=DATA, n1=DATA))
 
+    def test_lower_lease_blocks_only_where_the_up_to_date_voters_are_needed(self):
+        self.beside_arbiter(lambda file: with_system(file, lease=6000), exclusive=True, lease=7000)
+        assert_that(holdings(self.world), equal_to(SHARES))
+        self.fault("leave n0")
+        assert_that(set(self.claims("n1")) - SHARES["n1"], empty())
+
     def test_drain_hands_over_to_a_partner(self):
         self.beside_arbiter()
         self.world["n0"].hook_time = Uniform(2, 2)
@@ -518,6 +524,18 @@ class LaggingRevisionTests(LaggingCase):
         assert_that(self.world["n0"].held("web"), equal_to(DATA))
         assert_that(holdings(self.world), has_entries(n1=set()))
         assert_that(self.problems("n1"), not_(has_key("unserved")))
+
+    def test_node_that_misses_the_end_of_a_fence_acquires_when_the_fence_has_ended(self):
+        """n1 has the revision that renames the system. The next one has the same digest."""
+        file = two_servers(exclusive=True, lease=6000)
+        self.launch(file)
+        self.commit(file | {"ping_timeout": 1600}, 5)
+        self.world["n0"].hook_time = Uniform(0.5, 0.5)
+        self.commit(renamed(file), 0)
+        self.world.run_until(lambda: "web" in self.world["n1"].config.systems, SETTLING)
+        self.outdate("n1")
+        self.world.run_until(lambda: self.world["n1"].held("web") == SHARES["n1"], 2 * SETTLING)
+        assert_that(self.world["n1"].config.systems["web"].fenced, equal_to(DATA))
 
     def test_ordinary_rollout_sends_no_summary(self):
         self.patch(summary_exchange.SummaryFetcher, "_begin", lambda *_: self.fail("fetched"))

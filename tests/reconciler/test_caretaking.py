@@ -133,6 +133,16 @@ class CaretakingTests(SynchronousTestCase):
             succession.mark()
             assert_that(self.view.uniform("ip"), "the obstacle has outlasted the claim")
 
+    def test_only_a_later_revision_with_the_same_placement_lifts_a_fence(self):
+        for fenced, newer, lifted in (
+            ("", {"config_version": 1}, True),
+            ("a", {"config_version": 1}, False),
+            ("", {"config_version": 0}, False),
+            ("", NEWEST, False),
+        ):
+            self.receive(config(system(fenced=frozenset(fenced)), servers=SERVERS, **newer))
+            assert_that(self.caretaking.is_fence_lifted("ip", "a"), equal_to(lifted), str(newer))
+
     def test_record_announces_no_more_systems_than_fit(self):
         systems = [system(f"s{number}") for number in range(20)]
         self.view.switch(config(*systems, servers=SERVERS.keys(), max_packet=512))

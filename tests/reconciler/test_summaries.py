@@ -32,7 +32,6 @@ class UnchangedTests(SynchronousTestCase):
         for change in (
             {"type": "replicate"},
             {"exclusive": False},
-            {"lease": 4.0},
             {"voters": ("flip1",)},
             {"fence": "watchdog"},
             {"provider": "address"},

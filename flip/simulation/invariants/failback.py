@@ -10,6 +10,7 @@ from flip.programs.runner import HookCall
 from flip.simulation.health import advertised_penalty, unimpaired
 from flip.simulation.invariants.eligibility import SLACK, begins, releases_alone
 from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
@@ -28,7 +29,8 @@ class FailbackRespected(Invariant):
     - either node has processed an operator's command in the meantime, or a move names the peer;
     - packets were lost before the peer had time to learn of the owner (`GroundTruth.settling`), or
       before its failback wait ended;
-    - the owner has not yet learned of the peer's current incarnation.
+    - the owner has not yet learned of the peer's current incarnation;
+    - the owner is outdated, and the peer's configuration lacks the data point (R7).
 
     The setting that counts is the peer's own: its wait is over as soon as the `failback` in force
     at that moment has elapsed since its return. A graceful restart that keeps the resources is no
@@ -140,6 +142,8 @@ class FailbackRespected(Invariant):
             return
         if not _knows_incarnation(machine, self.world.machines[next_owner]):
             return
+        if _has_removed(self.world.machines[next_owner], machine, point):
+            return
         if not unimpaired(machine, call.system):
             return
         acts = self._acts.get(machine.id, self.world.now)
@@ -213,6 +217,13 @@ def _moves(config: Config, system: str) -> set[int]:
         for failback in config.failbacks
         if (failback.system, failback.node) == (system, config.id)
     }
+
+
+def _has_removed(peer: Machine, owner: Machine, point: Point) -> bool:
+    """Return whether a peer's configuration supersedes an owner's, and lacks a data point."""
+    system = peer.config.systems.get(point[0])
+    is_missing = system is None or point[1] not in system.points
+    return is_missing and supersedes(rank_of(peer.config), owner.config)
 
 
 def _knows_incarnation(machine: Machine, other: Machine) -> bool:
