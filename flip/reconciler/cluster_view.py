@@ -499,7 +499,9 @@ class ClusterView:
         )
         rival = next(lasting, None)
         outranked = served and (
-            self.ranks.outranked_by(serving) or self.caretaking.gives_way(system, datum, claims)
+            self.ranks.outranked_by(serving)
+            or self.caretaking.gives_way(system, datum, claims)
+            or self._loses_to_equal(system, datum)
         )
         outranking = rival is None or all(map(is_overruled, chain((rival,), lasting)))
         # A claim ahead of a partner's release keeps a broken stand-in out of the gap.
@@ -515,6 +517,14 @@ class ClusterView:
             first=claims.keys() - duty.broken <= self._later(system),
             vacant=rival is None,
         )
+
+    def _loses_to_equal(self, system: str, datum: str) -> bool:
+        """Return whether a peer that is just as outdated keeps a data point that both may hold.
+
+        Neither follows the placement, and an up-to-date node claims nothing from a working holder.
+        """
+        may_acquire = self.caretaking.may_acquire(system, datum)
+        return not may_acquire and self.better_holder(system, datum) is not None
 
     def better_holder(self, system: str, datum: str) -> str | None:
         """Return the up-to-date peer that keeps a data point if this node holds it as well."""

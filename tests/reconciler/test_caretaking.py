@@ -120,6 +120,12 @@ class CaretakingTests(SynchronousTestCase):
         self.publish("flip1", **COMPARED, **claiming(Phase.HELD, "old"))
         assert_that(self.rivals("old").outranked, equal_to(False))
 
+    def test_later_of_two_outdated_holders_gives_way(self):
+        self.build(servers={"flip1": ("ip",)} | SERVERS)
+        self.publish("flip2", **NEWEST)
+        self.publish("flip1", **COMPARED, **claiming(Phase.HELD))
+        assert_that(self.rivals().outranked, equal_to(True))
+
     def test_claim_on_a_new_data_point_blocks_no_unit_but_an_unknown_one_does(self):
         for datum, blocked in (("new", False), ("unknown", True)):
             self.build(units=("db.service",))
