@@ -217,9 +217,13 @@ class Caretaking:
         """Return whether an up-to-date server may be waiting for this node to drop a claim.
 
         It need not claim the data point first if that has a different name or system type by now.
+        A stand-in claims nothing that is held, even by a broken node.
         """
-        received, unchanged = self.received, self._unchanged.get(system)
-        if received is None or (unchanged is not None and datum in unchanged.data):
+        if self.received is None:
+            return False
+        is_unchanged = system in self._unchanged and datum in self._unchanged[system].data
+        has_one_owner = self._config.systems[system].type in ONE_OWNER
+        if is_unchanged and not (has_one_owner and self.is_broken(system)):
             return False
         return any(
             self._is_able(id, name)
@@ -237,6 +241,10 @@ class Caretaking:
         if system in listing:
             return [system]
         return listing or [system, *self._extended]
+
+    def is_listed(self, system: str, datum: str) -> bool:
+        """Return whether this node is outdated, and the newest configuration has a data point."""
+        return self.received is not None and datum in self._newest_data.get(system, NOBODY)
 
     def is_removed(self, system: str, datum: str) -> bool:
         """Return whether a later revision is known to lack a data point.

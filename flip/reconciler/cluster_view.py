@@ -403,10 +403,17 @@ class ClusterView:
         return state >= EligibilityState.FAILING and state is not EligibilityState.UNKNOWN
 
     def unclaimed(self, system: str) -> Iterator[str]:
-        """Yield the data points of a system that no present node may have."""
+        """Yield the data points of a system that no present node serves, or is about to.
+
+        An outdated peer does not act on an unsure claim.
+        """
         own = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
-        data = self._config.systems[system].data
-        return (one for one in data if one not in own and not self.claims(system, one))
+        outdated = set(filter(self.ranks.is_outdated, self.ranks.differing()))
+        for datum in self._config.systems[system].data:
+            if datum not in own:
+                claims = self.claims(system, datum).items()
+                if all(phase is Phase.UNSURE and id in outdated for id, phase in claims):
+                    yield datum
 
     def holders(self) -> Iterator[tuple[str, str]]:
         """Yield each system with each present node that holds or is acquiring a part of it."""

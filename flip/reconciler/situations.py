@@ -191,17 +191,20 @@ class Situations:
             return False
         hands_over = holding.phase is Phase.HELD and not assigned
         keeps_together = self.cluster_view.caretaking.keeps_together(self.system.name)
-        if hands_over and (keeps_together or self._waits_for_revision(heir)):
+        if hands_over and (keeps_together or self._waits_for_revision(heir, datum)):
             return False
         return not hands_over or self._voters_allow_handover
 
-    def _waits_for_revision(self, heir: str) -> bool:
+    def _waits_for_revision(self, heir: str, datum: str) -> bool:
         """Return whether this node keeps a data point until its next owner has any revision.
 
-        The file of a reinstalled host may have the same digest, but different settings.
+        The file of a reinstalled host may have the same digest, but different settings. Only one
+        holder waits.
         """
         view = self.cluster_view
-        return view.ranks.lacks_revision(heir) and view.is_candidate(self.system.name)
+        if not (view.ranks.lacks_revision(heir) and view.is_candidate(self.system.name)):
+            return False
+        return view.better_holder(self.system.name, datum) is None
 
     @cached_property
     def _voters_allow_handover(self) -> bool:

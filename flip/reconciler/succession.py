@@ -66,7 +66,7 @@ class Succession:
         if self._replicating and not self._cluster_view.ranks.differing():
             self._replicating.clear()
         for system, datum in self._examine():
-            if self._obstacle(system, datum) is None:
+            if not any(self._awaited(system, datum)):
                 self._blocked.remove((system, datum))
                 if system in self._systems:
                     self._systems[system].mark((datum,))
@@ -105,19 +105,9 @@ class Succession:
             if name not in systems or datum not in systems[name].points
             for resource in (resource_of(datum), *(unit_resource(unit, datum) for unit in units))
         }
-        added = self._added_by_newest(lost)
-        self._lost -= added
-        if lost - added:
-            self._lost |= lost - added
+        if lost:
+            self._lost |= lost
             self._block(one for system in systems.values() for one in slots(system))
-
-    def _added_by_newest(self, unconfigured: set[ResourceSlot]) -> set[ResourceSlot]:
-        """Return the slots of data points that this node lacks because it is outdated (R7)."""
-        received = self._cluster_view.caretaking.received
-        if received is None or not unconfigured:
-            return set()
-        listed = {name: set(system.data) for name, system in received.summary.systems.items()}
-        return {slot for slot in unconfigured if slot.datum in listed.get(slot.system, ())}
 
     def _block(self, gained: Iterable[ResourceSlot]) -> None:
         former: dict[str, list[ResourceSlot]] = {}
@@ -127,9 +117,17 @@ class Succession:
             for slot in former.get(one.resource, ()):
                 self._blocked.add(one[1:], slot)
 
-    def _obstacle(self, system: str, datum: str) -> str | None:
+    def _awaited(self, system: str, datum: str) -> Iterator[tuple[str, ResourceSlot]]:
+        """Yield each peer that may have a resource of a data point, with its former slot."""
         for former in sorted(self._blocked.formers((system, datum))):
-            for id in self._holders(former) if former in self._lost else ():
+            if former in self._lost:
+                yield from zip(self._holders(former), repeat(former))
+
+    def _obstacle(self, system: str, datum: str) -> str | None:
+        # A data point that the newest configuration lists is no former name, while that prevails.
+        is_listed = self._cluster_view.caretaking.is_listed
+        for id, former in self._awaited(system, datum):
+            if not is_listed(former.system, former.datum):
                 return f"{id} must first release {former.datum} of {former.system}"
         return None
 

@@ -14,10 +14,13 @@ from hamcrest import (
     has_key,
     not_,
 )
+from twisted.trial.unittest import SynchronousTestCase
 
 from flip.reconciler import summary_exchange
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation.distributions import Uniform
+from flip.simulation.schedules import play
+from flip.simulation.schedules.generator import generate
 from flip.wire.claims import Phase
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.lagging import LaggingCase
@@ -492,6 +495,25 @@ class FormerHolderTests(FilesCase):
         self.start_nodes("n1")
         self.world.run(2 * SETTLING)
         assert_that(holdings(self.world), equal_to(SHARES))
+
+
+class ScheduleTests(SynchronousTestCase):
+    """Generated schedules that have found a fault; any violation fails."""
+
+    def play(self, seed):
+        assert_that(play(generate(seed)).unguarded, equal_to(0))
+
+    def test_unsure_claim_of_a_reinstalled_host_does_not_hide_a_vacancy(self):
+        self.play(8_003_412)
+
+    def test_broken_outdated_holder_releases_for_a_stand_in(self):
+        self.play(8_003_900)
+
+    def test_only_one_holder_waits_for_a_host_without_a_revision(self):
+        self.play(8_003_959)
+
+    def test_former_name_is_awaited_when_the_peer_that_prevailed_follows_a_rename(self):
+        self.play(8_004_406)
 
 
 class LaggingRevisionTests(LaggingCase):

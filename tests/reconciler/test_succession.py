@@ -40,6 +40,9 @@ class View:
     def present_claimants(self, *point):
         return {"peer": self.claims[point]} if point in self.claims and not self.down else {}
 
+    def is_listed(self, *point):
+        return False
+
     def claimed(self):
         return list(self.claims)
 
