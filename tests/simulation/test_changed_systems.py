@@ -268,10 +268,9 @@ class OwnerTests(PlantedFaultCase):
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)
         self.patch(flip.reconciler.situations, "decide", lambda now: Step.TAKE)
-        world["flip"].running_node.parts.reconciler.systems["ip"].placement.provisional = frozenset(
-            {TWO}
-        )
-        world["flip"].running_node.parts.reconciler.systems["ip"].mark([TWO])
+        reconciler = world["flip"].running_node.parts.reconciler.systems["ip"]
+        self.patch(reconciler.placement, "_without_macs_in_use", lambda data: frozenset({TWO}))
+        reconciler.mark([TWO])
         self.assert_violated(violation_of("BreakBeforeMake", f"flip acquires {TWO}"), world.run, 1)
 
     def test_overlap_across_a_system_rename_is_a_violation(self):
