@@ -1,7 +1,7 @@
 """An outdated node serves what is unchanged while no up-to-date server can (R7)."""
 
 from copy import deepcopy
-from itertools import count, product
+from itertools import count, permutations, product
 
 from hamcrest import (
     assert_that,
@@ -16,16 +16,20 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.membership.roster import Roster
 from flip.reconciler import summary_exchange
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation.distributions import Uniform
+from flip.simulation.invariants.outdated import cannot_read_claims
 from flip.simulation.schedules import play
 from flip.simulation.schedules.generator import generate
+from flip.simulation.world import Violation
 from flip.wire.claims import Phase
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.lagging import LaggingCase
 from tests.cluster.test_stand_ins import CHECK
 from tests.reconfiguration.case import renamed, with_data, with_system
+from tests.simulation.violations import violation_of
 
 DATA = {"d0", "d1", "d2", "d3"}
 SHARES = {"n0": {"d0", "d2"}, "n1": {"d1", "d3"}, "n2": set()}
@@ -439,6 +443,25 @@ class NewerServerTests(FilesCase):
         assert_that(self.claims("n1"), empty())
         self.fault("reboot n0")
         assert_that(holdings(self.world), has_entries(n1=DATA))
+
+    def test_lost_data_lists_of_a_summary_violate_served(self):
+        self.patch(Roster, "take_lists", lambda *_: [])
+        with self.assertRaises(Violation) as caught:
+            self.beside_server()
+            self.fault("fail-check n0")
+        assert_that(caught.exception, violation_of("Served", "d. of ip"))
+
+    def test_unreadable_claims_are_excused_if_either_node_has_no_summaries(self):
+        file = two_servers()
+        self.patch(Roster, "take_lists", lambda *_: [])
+        for old, new in permutations((["n1"], ["n0", "n2"])):
+            self.prepare(n0=later(file), n1=file, n2=later(file))
+            earlier = self.without_summaries()
+            self.start_nodes(*old)
+            earlier.restore()
+            self.start_nodes(*new)
+            self.world.run(SETTLING)
+            assert_that(cannot_read_claims(self.world["n1"], self.world["n0"]), equal_to(True))
 
     def test_stopped_server_hands_over(self):
         self.beside_server()

@@ -114,7 +114,7 @@ class QuorumSide:
 
     def _yields_to_earlier_release(self, name: str) -> bool:
         newest = [peer for peer in self.machines if rank_of(peer.config) == rank_of(self.newest)]
-        earlier = [peer for peer in newest if not peer.beliefs.record.features & CONFIG_SUMMARIES]
+        earlier = [peer for peer in newest if not _has_summaries(peer)]
         return earlier == newest or any(name in peer.config.me.systems for peer in earlier)
 
     def _has_voters(self, claimant: Machine, point: Point) -> bool:
@@ -134,9 +134,15 @@ def _grants(voter: Config, claimant: Config, point: Point) -> bool:
     return is_open and own.voters == wanted.voters and own.lease >= wanted.lease
 
 
+def _has_summaries(machine: Machine) -> bool:
+    return bool(machine.beliefs.record.features & CONFIG_SUMMARIES)
+
+
 def cannot_read_claims(reader: Machine, peer: Machine) -> bool:
     """Return whether a node lacks a data list of a peer's claims, and has no way to get it."""
     if not reader.world.network.hinders_tcp(reader.address, peer.address):
+        return False
+    if _has_summaries(reader) and _has_summaries(peer):  # a summary carries the lists over UDP
         return False
     revision = max(peer.config.revision, 1)  # the first revision has the file that all nodes ran
     is_stored = revision < reader.config.revision and revision in reader.disk.revisions

@@ -62,7 +62,8 @@ class Served(Invariant):
 
     - it has no quorum by its own server list (R1);
     - it cannot decode the claims of a server of the system, has not stored that server's revision,
-      and TCP between the two is blocked or stalls (R2). The two may then also both keep it;
+      TCP between the two is blocked or stalls, and one of them runs an earlier release, which has
+      no summaries (R2). The two may then also both keep it;
     - the newest configuration gives the system a server that it does not list, whose claims
       therefore cannot reach it (R2);
     - it lists a server of the system that its peers have removed, and so do not vote down (R2);
