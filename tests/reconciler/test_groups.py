@@ -9,6 +9,7 @@ from hamcrest import assert_that, contains_inanyorder, empty, equal_to
 from flip.config.values import Point
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall
+from flip.reconciler.cohosts import Cohosts
 from flip.wire.claims import Phase
 from tests.configuration import config, system
 from tests.reconciler.case import ReconcilerTestCase
@@ -142,6 +143,19 @@ class OverlapTests(GroupTestCase):
         assert_that(self.wait(), equal_to(["down x"]))
         self.reconciler.force_release("ip", "x")
         assert_that(self.wait(), equal_to(["alive a"]))
+
+    def test_claim_that_is_left_to_a_cohost_ends_the_wait(self) -> None:
+        """The claim is dropped without a hook, in the pass that has just found app blocked."""
+        self.patch(Cohosts, "of", lambda _, name: ["flip1"] if name == "ip" else [])
+        servers = {"me": ["app", "ip"], "flip1": ["ip"], "flip2": []}
+        extended = {"b": Point("b", ("b", "x"), None, {})}
+        systems = system(name="app", data="b"), system(data="b", special=extended)
+        self.build(config(*systems, servers=servers), left=(held("b", config="{}"),))
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}}, digest=self.config.digest)
+        self.act()
+        assert_that(self.wait(), equal_to(["alive b"]))
+        assert_that(self.claims(), empty())
+        assert_that(self.call("b").system, equal_to("app"))
 
     def test_group_without_a_shared_member_does_not_wait(self) -> None:
         self.build(left=(held("y"),))
