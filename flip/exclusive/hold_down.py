@@ -81,7 +81,7 @@ class VoterHoldDown:
             self.until = until
             self._timers.clear()
             self.begin()
-        elif is_over and any(config.id in one.voters for one in config.systems.values()):
+        elif is_over and any(config.id in system.voters for system in config.systems.values()):
             self._end()  # earlier runs' grants have expired, and this run's are in the journal
 
     def memory(self) -> HoldDownMemory:

@@ -22,11 +22,11 @@ class LaggingCase(CommandLineCase):
         round_trip = Sync._round_trip
 
         async def lossy(sync, peer, message):
-            async def carry(one):
-                if id in (peer, sync._roster.me) and (total or getattr(one, "document", b"")):
+            async def carry(sent):
+                if id in (peer, sync._roster.me) and (total or getattr(sent, "document", b"")):
                     await deferLater(sync._clock, TIME_LIMIT)
                     raise SyncFailed("(timeout)")
-                return one
+                return sent
 
             return await carry(await round_trip(sync, peer, await carry(message)))
 
@@ -44,7 +44,7 @@ class LaggingCase(CommandLineCase):
 
     def problems(self, id):
         found = self.request(id, "status")["troubles"]
-        return {one["code"]: f"{one['text']}. {one['cure']}" for one in found}
+        return {problem["code"]: f"{problem['text']}. {problem['cure']}" for problem in found}
 
     def owners(self, datum):
         return [id for id, data in holdings(self.world).items() if datum in data]

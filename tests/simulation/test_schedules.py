@@ -381,8 +381,10 @@ class OutdatedTests(SynchronousTestCase):
             digests = []
 
             def watch(world, digests=digests):
-                machines = world.machines.values()
-                world.schedule(29, lambda: digests.extend(one.config.digest for one in machines))
+                def record():
+                    digests.extend(machine.config.digest for machine in world.machines.values())
+
+                world.schedule(29, record)
 
             play(Schedule(config, 1, 30, faults, files=files), watch)
             assert_that([digests.count(digest) for digest in digests], equal_to([2, 2, 1]), faults)

@@ -208,6 +208,7 @@ class Unusable(NodeFault):
 def need_consensus(faults: Iterable[Fault]) -> bool:
     """Return whether any of these faults needs nodes that take part in consensus."""
     return any(
-        isinstance(one, MoveTo | Reinstall) or (isinstance(one, Apply) and one.method is not None)
-        for one in faults
+        isinstance(fault, MoveTo | Reinstall)
+        or (isinstance(fault, Apply) and fault.method is not None)
+        for fault in faults
     )

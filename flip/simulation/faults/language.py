@@ -127,9 +127,10 @@ def check(
     :raises BadFault: at least one fault is invalid; the error lists all of them.
     """
     applied = [one for one in faults if isinstance(one, changes.Apply)]
-    with_file = [one for one in faults if isinstance(one, changes.Apply | changes.Reinstall)]
     found = [
-        f"{shown(str(one))}: there is no such file" for one in with_file if one.file not in files
+        f"{shown(str(fault))}: there is no such file"
+        for fault in faults
+        if isinstance(fault, changes.Apply | changes.Reinstall) and fault.file not in files
     ]
     applied = sorted((one for one in applied if one.file in files), key=lambda one: one.span.begin)
     for fault in faults:

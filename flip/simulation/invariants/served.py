@@ -162,11 +162,11 @@ class Served(Invariant):
             return
         owners: dict[str, Machine] = {}
         penalties = {
-            one.id: advertised_penalty(one, name)
-            for one in machines
-            if name in one.config.me.systems
-            and one.eligibility_state(name) is EligibilityState.FIT
-            and not one.leaving
+            machine.id: advertised_penalty(machine, name)
+            for machine in machines
+            if name in machine.config.me.systems
+            and machine.eligibility_state(name) is EligibilityState.FIT
+            and not machine.leaving
         }
         lowest = min(penalties.values(), default=0)
         for machine in machines:
