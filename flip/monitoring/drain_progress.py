@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import starmap
 from typing import Literal, NamedTuple
 
 from flip.config.declarations import ONE_OWNER
@@ -21,6 +22,7 @@ from flip.monitoring.problems import NAMED
 from flip.monitoring.status import availability, pause_caveat, server_view
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause
+from flip.wire.impairments import Point
 
 
 class DrainProgress(NamedTuple):
@@ -69,12 +71,11 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
         if others := sorted(unfinished - blocked.keys()):
             text += f"; the handover of {few(others, NAMED)} has not finished"
         return DrainProgress("blocked", text, steps, longest)
-    view = reconciler.cluster_view
-    if vacant and not handover.unreleased and (unreadable := view.ranks.ahead() & view.unknown()):
+    if vacant and not handover.unreleased and (peers := _better_informed(node, pending.vacant)):
         return DrainProgress(
             "unknown",
             "this node has released everything, but runs an outdated configuration and cannot tell"
-            f" who serves {few(vacant, NAMED)}. Run 'flip status' on {min(unreadable)}",
+            f" who serves {few(vacant, NAMED)}. Run 'flip status' on {min(peers)}",
         )
     if awaited := next(_awaited(node, names, handover), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
@@ -83,6 +84,18 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     )
     caveat = pause_caveat(node, owners)
     return DrainProgress("served", f"other nodes serve {few(names, NAMED)}{caveat}")
+
+
+def _better_informed(node: NodeParts, vacant: Sequence[Point]) -> set[str]:
+    """Return the peers to ask if this outdated node cannot see the end of a handover (R7).
+
+    Either it cannot read their claims, or the resources may have different names there.
+    """
+    view = node.reconciler.cluster_view
+    caretaking = view.caretaking
+    if caretaking.received is not None and not any(starmap(caretaking.is_listed, vacant)):
+        return set(view.ranks.newest())
+    return view.ranks.ahead() & view.unknown()
 
 
 def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterator[str]:

@@ -186,7 +186,7 @@ class NewerArbiterTests(FilesCase):
         self.world["n0"].hook_time = Uniform(2, 2)
         self.world["n0"].node.parts.reconciler.failback.drain()
         self.world.run(1)
-        progress = self.request("n0", "drain-progress", systems=None, waited=1)
+        progress = self.request("n0", "drain-progress", waited=1)
         assert_that(progress, has_entries(state="moving"))
         self.await_holdings(self.world, {"n0": set(), "n1": DATA, "n2": set()})
 
@@ -569,6 +569,19 @@ class LaggingRevisionTests(LaggingCase):
         assert_that(self.world["n0"].held("web"), equal_to(DATA))
         assert_that(holdings(self.world), has_entries(n1=set()))
         assert_that(self.problems("n1"), not_(has_key("unserved")))
+
+    def test_drain_does_not_wait_for_names_that_the_newest_revision_lacks(self):
+        file = two_servers()
+        grouped = with_data(file, "d0", {"id": "group", "members": ["d1"]}, "d2", "d3")
+        for newer, text in ((grouped, "who serves d1."), (renamed(file), "who serves d0, d1")):
+            self.launch(file)
+            self.commit(file | {"ping_timeout": 1600}, 5)
+            self.request("n1", "drain")
+            hole = self.black_hole("n1", total=True)
+            self.commit(newer, 2 * ROLLOUT)
+            progress = self.request("n1", "drain-progress", waited=5)
+            assert_that(progress, has_entries(state="unknown", text=contains_string(text)))
+            hole.restore()
 
     def test_node_that_misses_the_end_of_a_fence_acquires_when_the_fence_has_ended(self):
         """n1 has the revision that renames the system. The next one has the same digest."""
