@@ -44,7 +44,8 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     :param only: the drained systems; None for the whole node, including its former systems.
     """
     reconciler = node.reconciler
-    names = list(only or reconciler.systems)
+    # A removed system has a reconciler until it is released, and only its claims count.
+    names = [name for name in only or reconciler.systems if name in node.config.systems]
     claimed = [
         (name, datum)
         for name, claims in reconciler.claims().items()

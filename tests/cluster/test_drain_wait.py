@@ -12,6 +12,7 @@ from flip.simulation.distributions import Uniform
 from flip.wire.impairments import Defects
 from tests.cluster.case import holdings, larger
 from tests.cluster.test_move import NOT_SERVED, UNKNOWN, CommandLineCase
+from tests.reconfiguration.case import renamed
 
 DATA = {f"d{number}" for number in range(6)}
 
@@ -46,6 +47,18 @@ class DrainWaitTests(CommandLineCase):
         self.start(type="failover", hook_concurrency=1)
         self.fault("slow-hook n0/down", 0)
         self.drain(0)
+
+    def test_drain_outlasts_a_rename_of_the_system(self):
+        file = larger(3, len(DATA))
+        self.launch(file)
+        self.world["n0"].hook_time = Uniform(3, 3)
+        self.request("n0", "drain")
+        self.request("n1", "apply", file=renamed(file), force=True, timeout=120)
+        self.world.run(1)
+        for system in (None, "ip"):
+            progress = self.request("n0", "drain-progress", system=system, waited=1)
+            self.assertIn("this node to release", progress["text"])
+        self.assertEqual(self.on("n0", "drain --wait"), 0, self.err.getvalue())
 
     def test_arbiter_has_nothing_to_wait_for(self):
         description = larger(3, 6)
