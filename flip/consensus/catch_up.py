@@ -19,6 +19,7 @@ from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
 RETRY_TICKS = 16  # ticks between attempts to reach a node that is probably gone
+PEERS_PER_TICK = 2
 REJECTIONS = 2  # closed connections that lead to an inquiry
 
 
@@ -51,6 +52,7 @@ class RevisionCatchUp:
         self._transfers = transfers
         self._ticks = 0
         self._alone = 0  # consecutive ticks without a revision and without a peer
+        self._due: dict[str, int] = {}  # the tick from which a silent server is asked again
         self._rejections = 0
         self._revoked_by: str | None = None
 
@@ -66,7 +68,9 @@ class RevisionCatchUp:
             # This node may be new to a cluster that has a revision. Back off, because many nodes
             # that start at once would otherwise keep each other from becoming ready.
             self._alone = 0 if self._has_peers() else self._alone + 1
-            if self._alone.bit_count() == 1 or self._alone % RETRY_TICKS == RETRY_TICKS - 1:
+            if not self._alone:
+                self._ask_silent_servers()
+            elif self._alone.bit_count() == 1 or self._alone % RETRY_TICKS == RETRY_TICKS - 1:
                 self._exchange(roster.others)
         elif (
             self._membership.has_quorum
@@ -79,6 +83,21 @@ class RevisionCatchUp:
             self._exchange([id for id in outside if id not in roster])
         else:
             self._exchange(roster.others)
+
+    def _ask_silent_servers(self) -> None:
+        """Ask the servers that this node has never heard of for a revision, in turn.
+
+        This node and its peers may all have been removed, and have lost their state since. The
+        members then ignore their pings, and would be voted down although they are serving.
+        """
+        if self._membership.quorum_tracker.starting:
+            return
+        roster = self._membership.roster
+        self._due = {id: self._due.get(id, 0) for id in roster.others if roster[id].record is None}
+        due = [id for id, tick in self._due.items() if tick <= self._ticks]
+        for id in sorted(due, key=self._due.__getitem__)[:PEERS_PER_TICK]:
+            self._due[id] = self._ticks + RETRY_TICKS
+            self._exchange([id])
 
     def _has_peers(self) -> bool:
         """Return whether this node has quorum and has heard from a peer, not only a witness."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, equal_to, has_key, is_not
 from twisted.internet.task import deferLater
 
 from flip.membership.sync import Sync
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
+from tests.cluster.test_confirm_down import confirm
 from tests.matchers import has_item
 from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
 
@@ -77,6 +78,72 @@ class LostMajorityTests(ReinstalledHostCase):
     def test_slow_transfers_move_nothing_else(self):
         self.delay_revisions(2)
         self.reinstall(larger(2, 3, witness=WITNESS), "n1", seconds=20)
+
+
+class RemovedMajorityTests(ReinstalledHostCase):
+    """Removed hosts return with the original file, by which they have quorum among themselves.
+
+    The remaining members ignore their pings, and so appear to be down.
+    """
+
+    def remove_servers(self, file, *ids, forced=True):
+        """Remove some servers from a running cluster, and wipe their hosts."""
+        world = self.unchecked(file)
+        self.begin(world, file)
+        self.apply(with_data(file, *data_of(file), "added"))
+        survivor = [*world.machines][-1]
+        if forced:
+            for id in ids:
+                world[id].reboot()
+            world.run(8)
+            confirm(world, survivor, *ids)
+        servers = {id: server for id, server in file["servers"].items() if id not in ids}
+        self.apply(file | {"servers": servers}, survivor, force=True)
+        world.run(15)
+        for id in ids:
+            world[id].reboot()
+            world[id].lose_disk()
+
+    def expect_no_acquisition(self, *ids):
+        """Start some hosts, and assert that they learn of their removal before they serve."""
+        world = self.world
+        placement = holdings(world)
+        assert_that(self.served(), equal_to(data_of(self.file)))
+        world.start(*ids)
+        end = world.now + 20
+        world.run_until(lambda: holdings(world) != placement or world.now >= end, 40)
+        assert_that(holdings(world), equal_to(placement))
+        for id in ids:
+            assert_that(self.alarms(id), has_key("node-removed"), id)
+
+    def test_hosts_acquire_nothing_after_a_forced_removal(self):
+        self.remove_servers(larger(3, 3), "n0", "n1")
+        self.expect_no_acquisition("n0", "n1")
+
+    def test_hosts_acquire_nothing_after_an_ordinary_removal(self):
+        """No member tries the addresses of these hosts."""
+        self.remove_servers(larger(3, 3), "n0", "n1", forced=False)
+        self.expect_no_acquisition("n0", "n1")
+
+    def test_dead_server_does_not_hide_the_survivor(self):
+        self.remove_servers(larger(5, 3), "n0", "n1", "n2", "n3")
+        self.expect_no_acquisition("n0", "n1", "n2")
+
+    def test_exclusive_system_keeps_one_owner_despite_slow_transfers(self):
+        self.remove_servers(with_system(larger(3, 3), exclusive=True), "n0", "n1", forced=False)
+        self.delay_revisions(4)
+        self.expect_no_acquisition("n0", "n1")
+
+    def test_hosts_release_once_they_reach_a_member(self):
+        self.remove_servers(larger(3, 3), "n0", "n1", forced=False)
+        world = self.world
+        placement = holdings(world)
+        world.cut(["n0", "n1"], ["n2"])
+        world.start("n0", "n1")
+        world.run(15)
+        assert_that(holdings(world), is_not(equal_to(placement)))
+        world.heal()
+        self.await_holdings(world, placement, 25)
 
 
 class SameDigestTests(ReinstalledHostCase):
