@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from hamcrest import assert_that, contains_string, equal_to, has_key, is_not
+from hamcrest import assert_that, contains_string, equal_to, has_key, is_not, less_than
 
+from flip.advice import CHECK_TCP
 from flip.consensus.revision import fingerprint, shared
 from flip.reconfiguration.file_watch import FileWatch
 from flip.wire.files import file_report
@@ -12,6 +13,7 @@ from tests.cluster.test_stand_ins import CHECK
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 
 ACTIVATION = 45  # seconds: a poll and a review both wait for TCP in vain
+COMMIT = 45  # seconds: a review and two Paxos rounds wait for TCP in vain
 
 
 def with_arbiter():
@@ -156,3 +158,26 @@ class WithoutTcpTests(ReconfigurationCase):
     def test_records_omit_the_files_once_there_is_a_revision(self):
         self.running()
         assert_that(file_report(self.node().parts.membership.own.record), equal_to(None))
+
+
+class ForcedChangeWithoutTcpTests(ReconfigurationCase):
+    """The node answers long before `flip apply` stops waiting for it."""
+
+    def force_change(self):
+        self.world.network.udp_only = True
+        began = self.world.now
+        try:
+            return self.apply(with_data(self.file, "other"), force=True)
+        finally:
+            assert_that(self.world.now - began, less_than(COMMIT))
+
+    def test_change_fails_and_names_the_blocked_peers(self):
+        self.running()
+        answer = self.force_change()
+        assert_that(answer["outcome"], equal_to("unchanged"))
+        for id in ("n1", "n2"):
+            assert_that(answer["complaints"][id], contains_string(CHECK_TCP))
+
+    def test_first_revision_fails_with_the_same_advice(self):
+        self.running(founded=False)
+        assert_that(self.refused(self.force_change), contains_string(CHECK_TCP))
