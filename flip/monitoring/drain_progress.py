@@ -138,7 +138,7 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
         )
         return
     peers = view.candidates(name).servers - {node.config.id}
-    behind = peers & view.passed_over(name)
+    behind = peers & view.caretaking.passed_over(name)
     if single_owner:
         awaited = {
             datum: id

@@ -112,7 +112,7 @@ def availability(node: NodeParts) -> Availability:
         configured = layout(revision.file) if absent else configured
     transitions = {name: node.moves.handovers.of(one) for name, one in config.systems.items()}
     assessment = verdict(config, configured, hosts, transitions)
-    is_removed = node.reconciler.cluster_view.caretaking.is_removed
+    is_removed = node.reconciler.cluster_view.newest.is_removed
     for name, found in assessment.data.items():
         found["unserved"] = [datum for datum in found["unserved"] if not is_removed(name, datum)]
     return Availability(assessment, absent)

@@ -149,10 +149,10 @@ class ConfigMismatchAlarm:
         return f"configuration mismatch: {condition}; {self._consequence(outdated)}"
 
     def _consequence(self, outdated: list[str]) -> str:
-        caretaking = self._cluster_view.caretaking
-        if hindrance := caretaking.hindrance():
+        newest = self._cluster_view.newest
+        if hindrance := newest.hindrance():
             return f"this node takes over no resources, because {hindrance}"
-        older = [id for id in outdated if id != self._me and not caretaking.has_summaries(id)]
+        older = [id for id in outdated if id != self._me and not newest.has_summaries(id)]
         if older:
             return f"flip on {few(older)} is too old to take over any resource meanwhile"
         return "outdated nodes take over only unchanged resources that no other node can serve"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
-from itertools import chain, groupby, repeat
+from itertools import groupby, repeat
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -16,9 +16,13 @@ from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
-from flip.reconciler.caretaking import Caretaking, ReceivedSummary
+from flip.reconciler.caretaking import Caretaking
 from flip.reconciler.cohosts import Cohosts
-from flip.reconciler.config_ranks import ConfigRanks, is_failing_back, rank, rank_if_known
+from flip.reconciler.config_ranks import ConfigRanks, is_failing_back, rank_if_known
+from flip.reconciler.config_ranks import rank as rank  # released under this name
+from flip.reconciler.newest_config import NewestConfig, ReceivedSummary
+from flip.reconciler.precedence import SERVING as SERVING
+from flip.reconciler.precedence import Precedence
 from flip.wire.claims import Phase, differing
 from flip.wire.eligibility import (
     EligibilityState,
@@ -33,8 +37,6 @@ from flip.wire.messages import Record, Status
 from flip.wire.roles import ServiceRole, role_report
 
 Point = tuple[str, str]  # system, datum
-SERVING = (Phase.TAKING, Phase.HELD)
-HANDING_OVER = frozenset((Phase.HELD, Phase.RELEASING))
 Obstacle = Callable[[str, str], str | None]
 _Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
@@ -74,6 +76,8 @@ class ClusterView:
     """The roster, indexed for the reconciler.
 
     :param reachable: by peer, whether it answered this node's last probe.
+    :ivar caretaking: who may acquire while configurations differ (R7).
+    :ivar precedence: who must then give way.
     :ivar version: increases with every change to a peer or to the configuration.
     :ivar yielded: the data points that this node must leave to a peer without gossip (R12). An
         obstacle must concern their systems.
@@ -89,7 +93,9 @@ class ClusterView:
         self._active = ConfigHolder(config)
         self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
         self.ranks = ConfigRanks(config, roster)
-        self.caretaking = Caretaking(config, roster, self.ranks, self._state)
+        self.newest = NewestConfig(config, roster, self.ranks)
+        self.caretaking = Caretaking(config, roster, self)
+        self.precedence = Precedence(config, roster, self, self.caretaking)
         self.version = 0
         self.yielded: set[Point] = set()
         self._roster = roster
@@ -106,7 +112,9 @@ class ClusterView:
     def _configure(self, config: Config) -> None:
         self.version += 1
         self.ranks.switch(config)
+        self.newest.switch(config)
         self.caretaking.switch(config)
+        self.precedence.switch(config)
         self._config = self._active.current = config
         self.cohosts.clear_cache()
         self._servers = {name: config.servers_of(name) for name in config.systems}
@@ -190,8 +198,7 @@ class ClusterView:
     def learn(self, change: Change) -> list[Point]:
         """Apply a membership change; return the data points whose claims changed."""
         self.ranks.learn(change)
-        self.caretaking.roster_changed()
-        self._wildcards.clear()
+        self._clear_derived()
         if (
             _eligibility(change.record) != _eligibility(change.record_before)
             or change.state is not change.state_before
@@ -225,9 +232,15 @@ class ClusterView:
 
     def learn_summary(self, received: ReceivedSummary) -> None:
         """Apply the summary of the newest configuration (R7)."""
-        self.caretaking.receive(received)
-        self._wildcards.clear()
+        self.newest.receive(received)
+        self._clear_derived()
         self.version += 1
+
+    def _clear_derived(self) -> None:
+        """Discard what depends on any node's record, or on the summary."""
+        self.caretaking.clear_cache()
+        self.precedence.clear_cache()
+        self._wildcards.clear()
 
     def _index(self, id: str, system: str, data: list[str], phases: Mapping[str, Phase]) -> None:
         """Record a peer's current claims on the given data points."""
@@ -242,12 +255,16 @@ class ClusterView:
         for observer in self._claim_observers:
             observer(system, data)
 
+    def servers(self, system: str) -> tuple[str, ...]:
+        """Return the servers of a system, in the order of the configuration."""
+        return self._servers[system]
+
     def eligibility_states(self, system: str) -> Mapping[str, EligibilityState]:
         """Return the eligibility state of each node of a system that is present and staying."""
         found = self._states.get(system)
         if found is None:
             found = self._states[system] = {
-                id: self._state(id, system)
+                id: self.eligibility_state(id, system)
                 for id in self._servers[system]
                 if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
             }
@@ -255,7 +272,8 @@ class ClusterView:
                 found |= dict.fromkeys(found.keys() - {self._roster.me}, EligibilityState.EXCLUDED)
         return found
 
-    def _state(self, id: str, system: str) -> EligibilityState:
+    def eligibility_state(self, id: str, system: str) -> EligibilityState:
+        """Return the eligibility state of any node for a system, even if it is absent."""
         record = self._roster[id].record
         state = eligibility_state(record, system)
         if system in self._failbacks(record):
@@ -304,23 +322,13 @@ class ClusterView:
             self._candidates[system] = found
         return found
 
-    def passed_over(self, system: str) -> frozenset[str]:
-        """Return the peers that this node stands in for, because they acquire nothing (R7)."""
-        duty = self.caretaking.duty(system)
-        return duty.passed_over if duty.caretaker else self.ranks.behind()
-
-    def is_candidate(self, system: str) -> bool:
-        """Return whether this node is one of the `candidates`."""
-        return self._roster.me in self.candidates(system).servers
-
     def stand_ins(self, system: str) -> frozenset[str]:
-        """Return the nodes that would be candidates without the peers that are `passed_over`."""
-        if not (passed_over := self.passed_over(system)):
-            return self.candidates(system).servers
-        return self._candidates_among(system, {*self._servers[system]} - passed_over)
+        """Return `Caretaking.stand_ins`."""
+        return self.caretaking.stand_ins(system)
 
-    def _candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]:
-        states = {id: one for id, one in self.eligibility_states(system).items() if id in ids}
+    def candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]:
+        """Return the nodes that would be candidates if the system had no servers but `ids`."""
+        states = {id: state for id, state in self.eligibility_states(system).items() if id in ids}
         all_unfit = self._config.systems[system].all_unfit
         return candidates(states, all_unfit, self._penalties(system)).servers
 
@@ -450,7 +458,7 @@ class ClusterView:
             for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):
                     found[id] = max(phase, found.get(id) or phase, key=STRENGTH.index)
-        return found | self._unknown_claims(system) if self._unknown else found
+        return found | self.unknown_claims(system) if self._unknown else found
 
     def absent(self) -> frozenset[str]:
         """Return the members that are down or have left."""
@@ -460,7 +468,7 @@ class ClusterView:
         """Return the present peers whose claims are unknown."""
         return self._unknown - self._roster.absent
 
-    def _unknown_claims(self, system: str) -> dict[str, Phase | None]:
+    def unknown_claims(self, system: str) -> dict[str, Phase | None]:
         """Return the present peers of a system whose claims are unknown."""
         found = self._wildcards.get(system)
         if found is None:
@@ -473,7 +481,7 @@ class ClusterView:
     def _possible_servers(self, system: str) -> tuple[str, ...]:
         """Return the servers of a system, with those that a newer configuration adds to it."""
         listed = self._servers[system]
-        newer = self.caretaking.newest_system(system)
+        newer = self.newest.system(system)
         if newer is None:
             return listed
         return (*listed, *(id for id in newer.servers if id not in listed and id in self._roster))
@@ -484,81 +492,29 @@ class ClusterView:
         if not claims:
             return self.obstacle_rivals(system, datum)
         phases = set(claims.values())
-        duty = self.caretaking.duty_for(system, datum)
-
-        def is_overruled(id: str) -> bool:
-            return id in duty.overruled or self.ranks.is_outdated(id)
-
-        # Unsure and releasing claims are no reason to yield.
-        served = not phases.isdisjoint(SERVING)
-        # The generators stop early, which matters when hundreds of new nodes claim everything.
-        serving = (
-            id for id, phase in claims.items() if phase in SERVING and id not in duty.overruled
-        )
-        # A non-candidate or an outdated node releases an unsure claim for any node that wants it
-        # (R4, R7), and never acquires it again by itself.
-        servers = self.candidates(system).servers
-        lasting = (
-            id
-            for id, phase in claims.items()
-            if id not in duty.broken
-            and (phase is not Phase.UNSURE or (id in servers and not is_overruled(id)))
-        )
-        rival = next(lasting, None)
-        outranked = served and (
-            self.ranks.outranked_by(serving)
-            or self.caretaking.gives_way(system, datum, claims)
-            or self._loses_to_equal(system, datum)
-        )
-        outranking = rival is None or all(map(is_overruled, chain((rival,), lasting)))
-        # A claim ahead of a partner's release keeps a broken stand-in out of the gap.
-        follows_partner = duty.caretaker and not outranked and phases <= HANDING_OVER
-        kept = any(claims.get(id) is Phase.HELD for id in duty.unyielding)
+        contest = self.precedence.contest(system, datum, claims)
         return RivalClaims(
             contested=True,
             # An obstacle may probe the network, where the current owner would answer.
             blocked=phases != {Phase.TAKING} or self.obstacle(system, datum) is not None,
-            served=served,
-            outranked=outranked,
-            outranking=(outranking or follows_partner) and not kept,
-            first=claims.keys() - duty.broken <= self._later(system),
-            vacant=rival is None,
+            served=not phases.isdisjoint(SERVING),
+            outranked=contest.outranked,
+            outranking=contest.outranking,
+            first=contest.claimants <= self._later(system),
+            vacant=contest.vacant,
         )
 
-    def _loses_to_equal(self, system: str, datum: str) -> bool:
-        """Return whether a peer that is just as outdated keeps a data point that both may hold.
-
-        Neither follows the placement, and an up-to-date node claims nothing from a working holder.
-        """
-        may_acquire = self.caretaking.may_acquire(system, datum)
-        return not may_acquire and self.better_holder(system, datum) is not None
-
     def better_holder(self, system: str, datum: str) -> str | None:
-        """Return the up-to-date peer that keeps a data point if this node holds it as well."""
-        claims = self.present_claimants(system, datum).items()
-        holders = {
-            id for id, phase in claims if phase is Phase.HELD and not self.ranks.is_outdated(id)
-        }
-        holders -= self.caretaking.duty_for(system, datum).broken
-        if not holders:
-            return None
-        me, servers = self._roster.me, self.candidates(system).servers
-        listed = (id for id in self._servers[system] if id in holders or id == me)
-        best = min(listed, key=lambda id: id not in servers, default=me)
-        return None if best == me else best
+        """Return `Precedence.better_holder`."""
+        return self.precedence.better_holder(system, datum)
 
     def displaced(self, system: str) -> bool:
-        """Return whether the peers that have `superseded` this node must claim what it holds."""
-        unfit = self._roster.me not in self.candidates(system).servers
-        return (self.ranks.separated or unfit) and self.superseded(system)
+        """Return `Precedence.displaced`."""
+        return self.precedence.displaced(system)
 
     def superseded(self, system: str) -> bool:
-        """Return whether peers with unreadable claims serve in place of this outdated node."""
-        if self.caretaking.duty(system).caretaker:
-            return False
-        ahead = self.ranks.ahead()
-        unreadable = not ahead.isdisjoint(self._unknown_claims(system))
-        return unreadable and bool(self._candidates_among(system, ahead))
+        """Return `Precedence.superseded`."""
+        return self.precedence.superseded(system)
 
     def _later(self, system: str) -> frozenset[str]:
         """Return the peers over which this node wins when both claim a data point at once."""
@@ -602,7 +558,7 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
-        if self._is_held_back(record, system, datum):
+        if not self.caretaking.peer_may_acquire(record, system, datum):
             return holds
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
@@ -612,20 +568,14 @@ class ClusterView:
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds
 
-    def _is_held_back(self, record: Record, system: str, datum: str) -> bool:
-        """Return whether a peer's configuration may keep it from acquiring a data point (R7)."""
-        duty = self.caretaking.duty_for(system, datum)
-        if duty.caretaker:
-            return record.member in duty.passed_over
-        return rank(record) < self.ranks.own and bool(self.ranks.differing())
-
     def waits_for_voters(self, system: str) -> bool:
         """Return whether this node hands a system over only if the voters can grant a new lease.
 
         Renewals need no disk, so a healthy owner can keep serving. Any other has nothing to keep.
         """
-        is_exclusive = self._config.systems[system].exclusive
-        return is_exclusive and self._state(self._config.id, system) < EligibilityState.FAILING
+        if not self._config.systems[system].exclusive:
+            return False
+        return self.eligibility_state(self._config.id, system) < EligibilityState.FAILING
 
     def replaced(self, system: str, datum: str) -> bool:
         """Return whether this node may release a replica: unless broken, it waits for a new one."""

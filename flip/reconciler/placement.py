@@ -141,7 +141,7 @@ class SystemPlacement:
             return owner
         holding = self._resource_table.holdings.get(datum)
         working = holding is not None and holding.phase is Phase.HELD and not self._urgent
-        passed_over = view.passed_over(self._system.name)
+        passed_over = view.caretaking.passed_over(self._system.name)
         if passed_over and datum in self._stand_ins and not working:
             return self._stand_ins[datum]
         if owner is not None and (owner in passed_over or view.ranks.is_outdated(owner)):
@@ -286,26 +286,11 @@ class SystemPlacement:
             placed = self.compute_owners(able) if able and waiting else {}
             self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
             self._own_share = frozenset(one for one, id in self._stand_ins.items() if id == me)
-        provisional = self._without_macs_in_use(self._own_share)
+        provisional = view.caretaking.without_macs_in_use(self._system, self._own_share)
         if provisional is self._own_share or provisional != self.provisional:
             self.provisional = provisional
-        self._urgent = bool(view.passed_over(name)) and me not in able | view.able_to_serve(name)
-
-    def _without_macs_in_use(self, data: frozenset[str]) -> frozenset[str]:
-        """Leave out the VIPs whose virtual MAC a working peer keeps up, although it is passed over.
-
-        With that MAC on two hosts, clients would also lose the VIPs that the peer serves.
-        """
-        system = self._system
-        if not data or system.provider is None or system.type != "failover":
-            return data
-        view = self._cluster_view
-        working = view.passed_over(system.name) & view.able_to_serve(system.name)
-        held = (datum for id in working for datum in view.held_by(id, system.name))
-        in_use = {virtual_mac(system, datum) for datum in held if datum in system.points} - {None}
-        if not in_use:
-            return data
-        return frozenset(datum for datum in data if virtual_mac(system, datum) not in in_use)
+        stands_in = bool(view.caretaking.passed_over(name))
+        self._urgent = stands_in and me not in able | view.able_to_serve(name)
 
     def _report(self, before: Mapping[str, str]) -> None:
         now, then, data = self.owners.get, before.get, self._system.data
@@ -334,12 +319,6 @@ class SystemPlacement:
                 target=now(datum) or NOBODY,
                 source=before.get(datum, NOBODY),
             )
-
-
-def virtual_mac(system: System, datum: str) -> str | None:
-    """Return the virtual MAC of a data point of the address provider, if it has one."""
-    configured = system.points[datum].config.get("virtual_mac")
-    return str(configured).lower() if configured else None
 
 
 def check_skew(system: System) -> float:

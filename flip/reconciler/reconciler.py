@@ -322,7 +322,7 @@ class Reconciler:
 
     def _fence(self, name: str, datum: str) -> str | None:
         is_fenced = datum in self._fenced(name)
-        if not is_fenced or self.cluster_view.caretaking.is_fence_lifted(name, datum):
+        if not is_fenced or self.cluster_view.newest.is_fence_lifted(name, datum):
             return None
         return "a lease from an earlier configuration may not have expired yet"
 
@@ -522,7 +522,7 @@ class Reconciler:
         self.roles.update()
         self.failback.update()
         self.eligibility.declare()
-        comparisons = self.cluster_view.caretaking.comparisons()
+        comparisons = self.cluster_view.newest.comparisons()
         if comparisons != self._membership.own.record.comparisons:
             self._membership.own.amend(comparisons=comparisons)
 

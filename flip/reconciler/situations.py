@@ -14,6 +14,7 @@ from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import SERVING, ClusterView, RivalClaims
 from flip.reconciler.decision import Situation, Step, decide
 from flip.reconciler.placement import SystemPlacement
+from flip.reconciler.precedence import HiddenRival
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 
@@ -75,7 +76,7 @@ class Situations:
             claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
             planning,
-            not planning and self._is_in_the_way(datum, holding),
+            not planning and self.cluster_view.precedence.hidden_rival(name, datum, holding.phase),
             permitted,
             checked,
         )
@@ -128,26 +129,6 @@ class Situations:
     def _uniform(self) -> bool:
         return self.cluster_view.uniform(self.system.name)
 
-    @cached_property
-    def _superseded(self) -> bool:
-        return self.system.type in ONE_OWNER and self.cluster_view.superseded(self.system.name)
-
-    @cached_property
-    def _displaced(self) -> bool:
-        return self._superseded and self.cluster_view.displaced(self.system.name)
-
-    def _is_in_the_way(self, datum: str, holding: Holding) -> bool:
-        """Return whether this outdated node must drop a data point that it may not acquire.
-
-        It does if it cannot serve it, or if a peer may have taken it over under a different name.
-        """
-        view, name = self.cluster_view, self.system.name
-        if view.caretaking.received is None:
-            return False
-        is_useless = holding.phase is Phase.UNSURE or view.caretaking.is_broken(name)
-        is_duplicate = view.ranks.separated and self.system.type in ONE_OWNER
-        return (is_useless or is_duplicate) and view.caretaking.is_in_the_way(name, datum)
-
     def _rivals(self, datum: str) -> RivalClaims:
         view = self.cluster_view
         summarize = view.rivals if self.system.type in ONE_OWNER else view.obstacle_rivals
@@ -160,7 +141,8 @@ class Situations:
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
         assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
-        is_in_the_way = self._is_in_the_way(datum, holding)
+        hidden_rival = cluster_view.precedence.hidden_rival(name, datum, holding.phase)
+        loses_tie = begins and not (rivals.blocked or rivals.first)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -173,11 +155,8 @@ class Situations:
             ending=self.ending or self.excluded or (name, datum) in cluster_view.yielded,
             contested=rivals.contested,
             blocked=rivals.blocked or (begins and rivals.contested),
-            served_elsewhere=rivals.served or self._superseded or is_in_the_way,
-            outranked=rivals.outranked
-            or self._displaced
-            or is_in_the_way
-            or (begins and not (rivals.blocked or rivals.first)),
+            served_elsewhere=rivals.served or hidden_rival is not HiddenRival.NONE,
+            outranked=rivals.outranked or hidden_rival is HiddenRival.PREVAILING or loses_tie,
             outranking=rivals.outranking,
             heir_ready=self._is_heir_ready(datum, holding, assigned=assigned),
             permitted=permitted and (checked or not begins),
@@ -190,21 +169,10 @@ class Situations:
         if heir is None or not self.cluster_view.ready(heir, self.system.name, datum):
             return False
         hands_over = holding.phase is Phase.HELD and not assigned
-        keeps_together = self.cluster_view.caretaking.keeps_together(self.system.name)
-        if hands_over and (keeps_together or self._waits_for_revision(heir, datum)):
+        precedence = self.cluster_view.precedence
+        if hands_over and precedence.delays_handover(self.system.name, datum, heir):
             return False
         return not hands_over or self._voters_allow_handover
-
-    def _waits_for_revision(self, heir: str, datum: str) -> bool:
-        """Return whether this node keeps a data point until its next owner has any revision.
-
-        The file of a reinstalled host may have the same digest, but different settings. Only one
-        holder waits.
-        """
-        view = self.cluster_view
-        if not (view.ranks.lacks_revision(heir) and view.is_candidate(self.system.name)):
-            return False
-        return view.better_holder(self.system.name, datum) is None
 
     @cached_property
     def _voters_allow_handover(self) -> bool:

@@ -61,7 +61,7 @@ class Succession:
         if not self._informed:
             self._informed = not self._cluster_view.unknown()
             self._infer()
-        elif self._cluster_view.caretaking.received is not None:
+        elif self._cluster_view.newest.received is not None:
             self._infer()  # a caretaker has missed the changes
         if self._replicating and not self._cluster_view.ranks.differing():
             self._replicating.clear()
@@ -125,7 +125,7 @@ class Succession:
 
     def _obstacle(self, system: str, datum: str) -> str | None:
         # A data point that the newest configuration lists is no former name, while that prevails.
-        is_listed = self._cluster_view.caretaking.is_listed
+        is_listed = self._cluster_view.newest.is_listed
         for id, former in self._awaited(system, datum):
             if not is_listed(former.system, former.datum):
                 return f"{id} must first release {former.datum} of {former.system}"

@@ -21,9 +21,9 @@ from flip.config.values import ConfigSource
 from flip.errors import MalformedPacket
 from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import Roster
-from flip.reconciler.caretaking import ReceivedSummary
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.config_ranks import Rank, rank
+from flip.reconciler.newest_config import ReceivedSummary
 from flip.reconciler.summaries import summarize
 from flip.timers import Timers
 from flip.wire.claims import data_digest
@@ -127,7 +127,7 @@ class SummaryFetcher:
         self._protocol = protocol
         self._roster = roster
         self._cluster_view = cluster_view
-        self._caretaking = cluster_view.caretaking
+        self._newest = cluster_view.newest
         self._nonces = count(boot // 2)  # so that an answer to an earlier run does not match
         self._changed = changed
         self._timers = Timers(clock)
@@ -146,7 +146,7 @@ class SummaryFetcher:
         self._timers.clear()
         self._not_before = {source: self._not_before.get(source, -math.inf) for source in sources}
         now = self._clock.seconds()
-        if now < self._fresh_until and self._caretaking.received is not None:
+        if now < self._fresh_until and self._newest.received is not None:
             self._timers.by(self._fresh_until, self._expire)
         if not sources or self._timers.stopped:
             return
@@ -168,13 +168,13 @@ class SummaryFetcher:
     def _sources(self) -> list[_Source]:
         """Return the peers whose summary this node needs."""
         ranks = self._cluster_view.ranks
-        ids = ranks.newest() if self._caretaking.misses_end_of_fence() else []
+        ids = ranks.newest() if self._newest.misses_end_of_fence() else []
         if ranks.mismatch_persists:
             is_fresh = self._clock.seconds() < self._fresh_until
-            if not ranks.planning() and not (is_fresh and self._caretaking.received):
+            if not ranks.planning() and not (is_fresh and self._newest.received):
                 ids = ranks.newest()
             ids += [id for id in ranks.differing() if self._roster[id].missing]
-        records = (self._roster[id].record for id in ids if self._caretaking.has_summaries(id))
+        records = (self._roster[id].record for id in ids if self._newest.has_summaries(id))
         return [_Source(record.member, record.boot, rank(record)) for record in records if record]
 
     def _begin(self, source: _Source) -> None:
@@ -210,7 +210,7 @@ class SummaryFetcher:
             self._append(transfer, part)
 
     def _is_known(self, sender: str, part: SummaryPart) -> bool:
-        same = part.checksum == self._checksum and self._caretaking.received is not None
+        same = part.checksum == self._checksum and self._newest.received is not None
         return same and not self._roster[sender].missing
 
     def _append(self, transfer: _Transfer, part: SummaryPart) -> None:
@@ -244,8 +244,8 @@ class SummaryFetcher:
     def _fail(self, transfer: _Transfer, reason: str, pause: float) -> None:
         if transfer.source.rank == self._cluster_view.ranks.highest():
             failure = f"{transfer.source.id} {reason} when asked which resources are unchanged"
-            if not self._caretaking.failure:  # or the alarm would change with each peer
-                self._caretaking.failure = failure
+            if not self._newest.failure:  # or the alarm would change with each peer
+                self._newest.failure = failure
                 self._changed()
         self._end(transfer, pause)
 

@@ -224,7 +224,7 @@ class SystemReconciler:
         self.acting = self._ready and (known or keeps)
         self.has_quorum = readiness.has_quorum
         self._excluded = state is EligibilityState.EXCLUDED
-        gives_way = self._cluster_view.caretaking.gives_way_entirely(self.system.name)
+        gives_way = self._cluster_view.precedence.yields_system(self.system.name)
         self._releases = (self.placement.candidates.releases or gives_way) and not self._excluded
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:

@@ -140,7 +140,7 @@ class Beliefs:
         """Return whether a server is eligible, and the node does not stand in for it (R7)."""
         view = self._parts.reconciler.cluster_view
         states = view.eligibility_states(system)
-        servers = states.keys() - view.passed_over(system)
+        servers = states.keys() - view.caretaking.passed_over(system)
         return any(states[id] is EligibilityState.FIT for id in servers)
 
     def defers_to_primary(self, system: str) -> bool:

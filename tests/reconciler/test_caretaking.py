@@ -1,11 +1,11 @@
-"""Tests for `flip.reconciler.caretaking`; tests/cluster/test_caretakers.py has whole clusters."""
+"""Tests for R7 on a single cluster view; tests/cluster/test_caretakers.py has whole clusters."""
 
 from hamcrest import assert_that, equal_to, has_entries, has_length, has_properties
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.caretaking import ReceivedSummary
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.mismatch_states import MismatchEvent
+from flip.reconciler.newest_config import ReceivedSummary
 from flip.reconciler.succession import Succession
 from flip.reconciler.summaries import summarize
 from flip.wire.claims import Phase
@@ -147,10 +147,10 @@ class CaretakingTests(SynchronousTestCase):
             ("", NEWEST, False),
         ):
             self.receive(config(system(fenced=frozenset(fenced)), servers=SERVERS, **newer))
-            assert_that(self.caretaking.is_fence_lifted("ip", "a"), equal_to(lifted), str(newer))
+            assert_that(self.view.newest.is_fence_lifted("ip", "a"), equal_to(lifted), str(newer))
 
     def test_record_announces_no_more_systems_than_fit(self):
         systems = [system(f"s{number}") for number in range(20)]
         self.view.switch(config(*systems, servers=SERVERS.keys(), max_packet=512))
         self.receive(config(*systems, servers=SERVERS.keys(), **NEWEST))
-        assert_that(self.caretaking.comparisons(), has_length(8 * ENTRY_SIZE))
+        assert_that(self.view.newest.comparisons(), has_length(8 * ENTRY_SIZE))

@@ -22,7 +22,7 @@ class View:
         self.claims = {}
         self.behind = False
         self.version = 0
-        self.ranks = self.caretaking = self
+        self.ranks = self.newest = self
         self.received = None
         self.unreadable = set()
         self.down = set()

@@ -42,6 +42,7 @@ class ExchangeTests(SynchronousTestCase):
         roster = roster_of(own)
         view = ClusterView(own, roster, {})
         self.caretaking = view.caretaking
+        self.newest = view.newest
         roster.subscribe(view.learn)
         FakePeers(own, roster).publish("arbiter", features=CONFIG_SUMMARIES, **NEWEST)
         view.ranks.mismatch_persists = True
@@ -96,12 +97,12 @@ class ExchangeTests(SynchronousTestCase):
         for damage in ({"size": 3, "content": b"bad"}, {"content": b""}):
             self.setUp()
             self.here.deliver("arbiter", replace(self.next_part(), **damage))
-            assert_that(self.caretaking.received, none())
-            assert_that(self.caretaking.hindrance(), contains_string("invalid summary"))
+            assert_that(self.newest.received, none())
+            assert_that(self.newest.hindrance(), contains_string("invalid summary"))
             assert_that(self.finish(), equal_to(0))
             self.clock.advance(REFRESH)
             self.finish()
-            assert_that(self.caretaking.hindrance(), equal_to(""))
+            assert_that(self.newest.hindrance(), equal_to(""))
 
     def test_stop_leaves_no_timer(self):
         self.fetcher.stop()

@@ -269,7 +269,8 @@ class OwnerTests(PlantedFaultCase):
         world.run(5)
         self.patch(flip.reconciler.situations, "decide", lambda now: Step.TAKE)
         reconciler = world["flip"].running_node.parts.reconciler.systems["ip"]
-        self.patch(reconciler.placement, "_without_macs_in_use", lambda data: frozenset({TWO}))
+        caretaking = world["flip"].running_node.parts.reconciler.cluster_view.caretaking
+        self.patch(caretaking, "without_macs_in_use", lambda system, data: frozenset({TWO}))
         reconciler.mark([TWO])
         self.assert_violated(violation_of("BreakBeforeMake", f"flip acquires {TWO}"), world.run, 1)
 

@@ -1,0 +1,243 @@
+"""Who must give way while configurations differ: the second half of R7.
+
+A node yields only to a node that can serve. This module answers three questions:
+
+- `contest`: how does this node's claim rank against the claims that it can read?
+- `hidden_rival`: may a peer need the resource without a claim that this node can read?
+- `delays_handover`: must a working owner keep a data point that the placement assigns elsewhere?
+
+`flip.reconciler.caretaking` is the first half: who may acquire.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Mapping
+from itertools import chain
+from typing import NamedTuple
+
+from flip.config import Config
+from flip.config.declarations import ONE_OWNER
+from flip.membership.roster import NO_CLAIMS, Roster
+from flip.reconciler.caretaking import Ability, Caretaking, ViewFacts, ability
+from flip.wire.claims import Phase
+from flip.wire.eligibility import eligibility_state
+from flip.wire.messages import Status
+
+SERVING = (Phase.TAKING, Phase.HELD)
+HANDING_OVER = frozenset((Phase.HELD, Phase.RELEASING))
+
+Claims = Mapping[str, Phase | None]  # on one data point, by peer; None if they cannot be read
+
+
+class Contest(NamedTuple):
+    """How the peers' claims on a data point rank against this node's.
+
+    :ivar outranked: this node must drop its claim.
+    :ivar outranking: every peer drops its claim once this node has one.
+    :ivar vacant: no peer's claim will last.
+    :ivar claimants: the peers with which a tie must be broken.
+    """
+
+    outranked: bool
+    outranking: bool
+    vacant: bool
+    claimants: set[str]
+
+
+class HiddenRival(enum.Enum):
+    """Whether an up-to-date peer needs a resource, although this node sees no claim on it."""
+
+    NONE = "none"
+    POSSIBLE = "possible"  # a leftover is released, but a working resource stays
+    PREVAILING = "prevailing"  # any claim is dropped
+
+
+class Precedence:
+    """Derives from the cluster view whether this node keeps a data point, or gives way."""
+
+    def __init__(
+        self, config: Config, roster: Roster, view: ViewFacts, caretaking: Caretaking
+    ) -> None:
+        self._config = config
+        self._roster = roster
+        self._view = view
+        self._ranks = view.ranks
+        self._newest = view.newest
+        self._caretaking = caretaking
+        self._kept_together: dict[str, bool] = {}
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration."""
+        self._config = config
+        self.clear_cache()
+
+    def clear_cache(self) -> None:
+        """Discard what was derived from the roster and the summary."""
+        self._kept_together.clear()
+
+    def contest(self, system: str, datum: str, claims: Claims) -> Contest:
+        """Rank this node's claim on a data point against those of present peers."""
+        duty = self._caretaking.duty_for(system, datum)
+        candidates = self._view.candidates(system).servers
+
+        def is_overruled(id: str) -> bool:
+            return id in duty.overruled or self._ranks.is_outdated(id)
+
+        def lasts(id: str) -> bool:
+            # A non-candidate or an outdated node releases an unsure claim for any node that wants
+            # it (R4), and never acquires it again by itself.
+            if id in duty.broken:
+                return False
+            return claims[id] is not Phase.UNSURE or (id in candidates and not is_overruled(id))
+
+        # The iterators stop early, which matters when hundreds of new nodes claim everything.
+        lasting = filter(lasts, claims)
+        rival = next(lasting, None)
+        all_yield = rival is None or all(map(is_overruled, chain((rival,), lasting)))
+        phases = set(claims.values())
+        # Unsure and releasing claims are no reason to yield.
+        outranked = not phases.isdisjoint(SERVING) and self._is_outranked(system, datum, claims)
+        # A claim ahead of a partner's release keeps a broken stand-in out of the gap.
+        follows_partner = duty.caretaker and not outranked and phases <= HANDING_OVER
+        is_kept = any(claims.get(id) is Phase.HELD for id in duty.unyielding)
+        return Contest(
+            outranked=outranked,
+            outranking=(all_yield or follows_partner) and not is_kept,
+            vacant=rival is None,
+            claimants=claims.keys() - duty.broken,
+        )
+
+    def _is_outranked(self, system: str, datum: str, claims: Claims) -> bool:
+        overruled = self._caretaking.duty_for(system, datum).overruled
+        serving = (id for id, phase in claims.items() if phase in SERVING and id not in overruled)
+        if self._ranks.outranked_by(serving):
+            return True
+        if self._caretaking.may_acquire(system, datum):
+            return self._is_broken(system) and self._yields_to_caretaker(system, claims, SERVING)
+        # A caretaker that merely holds the data point may not be able to acquire it either.
+        if self._yields_to_caretaker(system, claims, (Phase.TAKING,)):
+            return True
+        # Two equally outdated holders follow no placement, and no up-to-date node displaces them.
+        return self.better_holder(system, datum) is not None
+
+    def _yields_to_caretaker(self, system: str, claims: Claims, phases: Collection[Phase]) -> bool:
+        if not self._ranks.differing() or self._keeps_together(system):
+            return False
+        claimants = (id for id, phase in claims.items() if phase in phases)
+        return any(self._caretaking.is_able_caretaker(id, system) for id in claimants)
+
+    def yields_system(self, system: str) -> bool:
+        """Return whether this broken node must leave all of a failover system to a caretaker.
+
+        Its data points belong on one host, even if the caretaker cannot acquire all of them.
+        """
+        if self._config.systems[system].type != "failover":
+            return False
+        if not self._ranks.differing() or not self._is_broken(system):
+            return False
+        for id in filter(self._roster.present, self._roster.others):
+            if self._caretaking.is_able_caretaker(id, system):
+                phases = (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
+                if any(phase in SERVING for phase in phases):
+                    return True
+        return False
+
+    def better_holder(self, system: str, datum: str) -> str | None:
+        """Return the peer that keeps a data point if this node holds it as well.
+
+        Among holders that are not outdated in this node's view, the first candidate wins.
+        """
+        claims = self._view.present_claimants(system, datum).items()
+        holders = {
+            id for id, phase in claims if phase is Phase.HELD and not self._ranks.is_outdated(id)
+        }
+        holders -= self._caretaking.duty_for(system, datum).broken
+        if not holders:
+            return None
+        me = self._roster.me
+        candidates = self._view.candidates(system).servers
+        listed = (id for id in self._view.servers(system) if id in holders or id == me)
+        best = min(listed, key=lambda id: id not in candidates, default=me)
+        return None if best == me else best
+
+    def hidden_rival(self, system: str, datum: str, phase: Phase | None) -> HiddenRival:
+        """Return whether a peer needs a resource on which this node has a claim in `phase`."""
+        if self._ranks.planning():
+            return HiddenRival.NONE
+        if self._blocks_successor(system, datum, phase):
+            return HiddenRival.PREVAILING
+        if self._config.systems[system].type not in ONE_OWNER or not self.superseded(system):
+            return HiddenRival.NONE
+        return HiddenRival.PREVAILING if self.displaced(system) else HiddenRival.POSSIBLE
+
+    def superseded(self, system: str) -> bool:
+        """Return whether peers with unreadable claims serve in place of this outdated node."""
+        if self._caretaking.duty(system).caretaker:
+            return False
+        ahead = self._ranks.ahead()
+        unreadable = not ahead.isdisjoint(self._view.unknown_claims(system))
+        return unreadable and bool(self._view.candidates_among(system, ahead))
+
+    def displaced(self, system: str) -> bool:
+        """Return whether the peers that have `superseded` this node must claim what it holds."""
+        is_candidate = self._roster.me in self._view.candidates(system).servers
+        return (self._ranks.separated or not is_candidate) and self.superseded(system)
+
+    def _blocks_successor(self, system: str, datum: str, phase: Phase | None) -> bool:
+        """Return whether an up-to-date server waits for this node to drop a claim of no use.
+
+        That server claims nothing that is held, even by a broken node. It may also know the
+        resource under a different name, and may have taken it over while the two were separated.
+        """
+        if self._newest.received is None:
+            return False
+        has_one_owner = self._config.systems[system].type in ONE_OWNER
+        is_broken = self._is_broken(system)
+        if self._newest.is_unchanged(system, datum):
+            is_useless = is_broken and has_one_owner  # otherwise the claims decide
+        else:
+            is_duplicate = self._ranks.separated and has_one_owner
+            is_useless = is_broken or phase is Phase.UNSURE or is_duplicate
+        return is_useless and any(
+            self._advertises_ability(id, name)
+            for name in self._newest.successor_systems(system, datum)
+            for id in self._newest.up_to_date_servers(name)
+        )
+
+    def delays_handover(self, system: str, datum: str, next_owner: str) -> bool:
+        """Return whether this node keeps a data point, although its next owner is ready."""
+        if self._keeps_together(system):
+            return True
+        # The file of a reinstalled host may have the same digest as the revision, but different
+        # settings. Only one holder waits for it.
+        if not self._ranks.lacks_revision(next_owner):
+            return False
+        is_candidate = self._roster.me in self._view.candidates(system).servers
+        return is_candidate and self.better_holder(system, datum) is None
+
+    def _keeps_together(self, system: str) -> bool:
+        """Return whether this working node hands no part of a failover system to a caretaker.
+
+        That is so while it holds a data point that may not be acquired, and would stay behind.
+        """
+        if self._ranks.planning() or self._config.systems[system].type != "failover":
+            return False
+        if system not in self._kept_together:
+            me = self._roster.me
+            claims = (self._roster[me].claims or NO_CLAIMS).get(system, {})
+            held = {datum for datum, phase in claims.items() if phase is Phase.HELD}
+            stays_behind = held - self._caretaking.duty(system).data
+            is_able = self._caretaking.ability(me, system) is Ability.ABLE
+            self._kept_together[system] = is_able and bool(stays_behind)
+        return self._kept_together[system]
+
+    def _is_broken(self, system: str) -> bool:
+        return self._caretaking.ability(self._roster.me, system) is Ability.BROKEN
+
+    def _advertises_ability(self, id: str, system: str) -> bool:
+        """Return whether a peer can serve a system, which this node need not know."""
+        record = self._roster[id].record
+        if record is None or record.status == Status.LEAVING:
+            return False
+        return ability(eligibility_state(record, system)) is Ability.ABLE
