@@ -93,8 +93,7 @@ def _better_informed(node: NodeParts, vacant: Sequence[Point]) -> set[str]:
     Either it cannot read their claims, or the resources may have different names there.
     """
     view = node.reconciler.cluster_view
-    caretaking = view.caretaking
-    if caretaking.received is not None and not any(starmap(caretaking.is_listed, vacant)):
+    if view.newest.received is not None and not any(starmap(view.newest.is_listed, vacant)):
         return set(view.ranks.newest())
     return view.ranks.ahead() & view.unknown()
 

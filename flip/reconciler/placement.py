@@ -285,7 +285,7 @@ class SystemPlacement:
             waiting = [datum for datum, owner in self.owners.items() if owner not in able]
             placed = self.compute_owners(able) if able and waiting else {}
             self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
-            self._own_share = frozenset(one for one, id in self._stand_ins.items() if id == me)
+            self._own_share = frozenset(datum for datum, id in self._stand_ins.items() if id == me)
         provisional = view.caretaking.without_macs_in_use(self._system, self._own_share)
         if provisional is self._own_share or provisional != self.provisional:
             self.provisional = provisional

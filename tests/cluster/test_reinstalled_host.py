@@ -166,7 +166,7 @@ class SameDigestTests(ReinstalledHostCase):
         self.expect_single_handover(placement, "n1")
 
     def test_host_that_cannot_fetch_the_revision_replaces_an_owner(self):
-        """The owner crashes and returns, fails for good, or is drained."""
+        """The owner crashes and returns, fails permanently, or is drained."""
         for fault in ("kill n0@{start}-{soon}", "reboot n0@{start}", "drain n0@{start}"):
             self.start_n1_without_tcp()
             now = round(self.world.now)
