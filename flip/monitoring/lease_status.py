@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from flip.alarms import Alarm, AlarmCode
 from flip.exclusive.lease_permit import LeasePermit
+from flip.log import few
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.status_types import Granted, GrantsStatus, PointStatus, Voting
 from flip.plurals import portion
@@ -104,7 +105,16 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
                 f"{name}: no lease grants from {_describe(silent)};"
                 f" {portion(left, len(terms.voters), 'voter')} remaining, {terms.quorum} required"
             )
-            yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name)
+            yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name, _remedy(node, silent))
+
+
+def _remedy(node: NodeParts, silent: Iterable[str]) -> str | None:
+    """Return a remedy if a silent voter is running, but its configuration may not admit a lease."""
+    ranks = node.reconciler.cluster_view.ranks
+    outdated = [id for id in silent if id in ranks.differing() and ranks.is_outdated(id)]
+    if not outdated:
+        return None
+    return f"Bring the configuration of {few(outdated)} up to date; see the other problems"
 
 
 def _describe(silent: Mapping[str, float]) -> str:

@@ -336,6 +336,8 @@ def _moving(
     for host in cluster.hosts.values() if planned else ():
         defects = host.impairments.defects
         planned -= _of(system, defects.missing | defects.blocked)  # it had arrived, or cannot
+    if any(host.absence for host in cluster.hosts.values()):
+        planned -= system.fenced  # that host cannot report its release, so its lease must expire
     if not planned or cluster.obstacle(system) is not None:
         return set()
     return {

@@ -324,7 +324,10 @@ class Reconciler:
         is_fenced = datum in self._fenced(name)
         if not is_fenced or self.cluster_view.newest.is_fence_lifted(name, datum):
             return None
-        return "a lease from an earlier configuration may not have expired yet"
+        return (
+            "a lease from an earlier configuration may not have expired yet, or too few nodes"
+            " answer over TCP to record that it has"
+        )
 
     @property
     def holds_outdated(self) -> bool:

@@ -17,6 +17,7 @@ from hamcrest import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.roster import Roster
+from flip.monitoring import handovers
 from flip.reconciler import summary_exchange
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation.distributions import Uniform
@@ -594,6 +595,30 @@ class LaggingRevisionTests(LaggingCase):
         self.outdate("n1")
         self.world.run_until(lambda: self.world["n1"].held("web") == SHARES["n1"], 2 * SETTLING)
         assert_that(self.world["n1"].config.systems["web"].fenced, equal_to(DATA))
+
+    def test_wait_for_the_lease_of_a_failed_host_is_an_outage(self):
+        """The revision that would end the wait cannot be committed, because n2 has no TCP."""
+        file = two_servers(exclusive=True, lease=6000)
+        self.launch(file)
+        self.commit(file | {"ping_timeout": 1600}, 5)
+        self.world["n0"].hook_time = Uniform(0.5, 0.5)
+        self.patch(handovers, "allowance", lambda system: handovers.UNIT_JOB)
+        self.commit(renamed(file), 0)
+        for id in SHARES:
+            self.world.run_until(lambda id=id: "web" in self.world[id].config.systems, SETTLING)
+        self.black_hole("n2", total=True)
+        self.fault("reboot n0", 15)
+        assert_that(self.world["n1"].held("web"), empty())
+        assert_that(self.problems("n1")["unserved"], contains_string("no node serves d0"))
+
+    def test_voter_that_has_missed_a_longer_lease_is_not_called_unreachable(self):
+        file = two_servers(exclusive=True, lease=6000)
+        self.launch(file)
+        self.commit(file | {"ping_timeout": 1600}, 5)
+        self.black_hole("n2", total=True)
+        self.commit(with_system(file, lease=8000), 2 * ROLLOUT)
+        problem = self.problems("n0")["voters-unreachable"]
+        assert_that(problem, contains_string("Bring the configuration of n2 up to date"))
 
     def test_ordinary_rollout_sends_no_summary(self):
         self.patch(summary_exchange.SummaryFetcher, "_begin", lambda *_: self.fail("fetched"))
