@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
+from typing import NamedTuple
 
 import msgspec
 from twisted.internet.interfaces import IReactorTime
@@ -45,6 +46,14 @@ class FormerHolder(msgspec.Struct):
     witnessed: tuple[int, int] | None = None
 
 
+class _Activity(NamedTuple):
+    """Since when one run of a peer has been acting on one configuration."""
+
+    boot: int
+    digest: bytes
+    since: float
+
+
 class FormerHoldersMemory(Memory, frozen=True):
     """The former holders, by ID."""
 
@@ -64,6 +73,7 @@ class FormerHolders:
         self._tracker = membership.quorum_tracker
         self._journal = journal
         self._holders: dict[str, FormerHolder] = {}
+        self._activities: dict[str, _Activity] = {}  # by peer
         self._waits: dict[Point, set[ResourceSlot]] = {}  # the former slots of exclusive points
         self._slots: dict[Point, set[ResourceSlot]] = {}  # the possible ones, by former data point
         # By holder, the claims and the renewed phases that its `claimed` was last reduced with.
@@ -102,7 +112,7 @@ class FormerHolders:
                 if one.resource not in exclusive
             }
             holder.possible |= added
-            holder.since = None
+            holder.since = self._following_since(id)
             if not (self._roster.present(id) or self._follows(id)):
                 # It was down before this change, which was then forced or does not concern it.
                 holder.possible = {one for one in holder.possible if one.resource in exclusive}
@@ -122,6 +132,7 @@ class FormerHolders:
     def member_changed(self, change: Change) -> list[Point]:
         """Handle a change of a member; return the data points that may no longer be blocked."""
         id = change.member
+        self._note_activity(id, change.record)
         if not self._holders:
             return []
         awaited = self._holders if self._waits else {}
@@ -140,6 +151,20 @@ class FormerHolders:
         if self._journal.unleased or not change.state.present:
             self._store()
         return freed
+
+    def _note_activity(self, id: str, record: Record | None) -> None:
+        if record is None or record.status != Status.ACTIVE or _unchecked_systems(record):
+            self._activities.pop(id, None)
+            return
+        known = self._activities.get(id)
+        if known is None or (known.boot, known.digest) != (record.boot, record.config_digest):
+            now = self._clock.seconds()
+            self._activities[id] = _Activity(record.boot, record.config_digest, now)
+
+    def _following_since(self, id: str) -> float | None:
+        """Return since when a peer has had this configuration, to which this node may come late."""
+        activity = self._activities.get(id)
+        return activity.since if activity is not None and self._follows(id) else None
 
     def _claimed(self, id: str) -> set[ResourceSlot]:
         return self._holders[id].claimed if id in self._holders else set()

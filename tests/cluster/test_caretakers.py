@@ -539,6 +539,12 @@ class ScheduleTests(SynchronousTestCase):
     def test_former_name_is_awaited_when_the_peer_that_prevailed_follows_a_rename(self):
         self.play(8_004_406)
 
+    def test_node_that_catches_up_does_not_take_a_leased_hold_for_an_old_one(self):
+        self.play(8_005_090)
+
+    def test_broken_holder_releases_for_a_server_that_it_does_not_list(self):
+        self.play(8_005_137)
+
 
 class LaggingRevisionTests(LaggingCase):
     """n1 cannot fetch a revision that n0 and the arbiter run."""

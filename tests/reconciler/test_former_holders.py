@@ -25,29 +25,63 @@ PLAIN = configuration(exclusive=False)
 EXCLUSIVE = configuration(exclusive=True)
 
 
-class ReleaseTests(SynchronousTestCase):
-    """n1 holds d0 and d1 without a lease when a change makes them exclusive."""
-
+class FormerHoldersCase(SynchronousTestCase):
     def setUp(self):
         self.versions = count()
+        self.clock = Clock()
         self.roster = Roster("n0", PLAIN.servers, 2, {})
         self.tracker = SimpleNamespace(reachable={"n1": True}, last_direct_ack={})
         membership = SimpleNamespace(roster=self.roster, quorum_tracker=self.tracker)
         journal = SimpleNamespace(unleased=(), remember_unleased=list)
-        self.holders = FormerHolders(PLAIN, Clock(), membership, journal)
+        self.holders = FormerHolders(PLAIN, self.clock, membership, journal)
         self.roster.subscribe(self.holders.member_changed)
-        self.publish(PLAIN, d0=Phase.HELD, d1=Phase.HELD)
-        self.holders.switch(EXCLUSIVE)
 
-    def publish(self, config, **phases):
+    def publish(self, config, status=Status.ACTIVE, **phases):
         body = encode_claims({"ip": phases}, {})
         version = next(self.versions)
-        record = Record("n1", 1, version, Status.ACTIVE, 1, 1, config.digest, 0, claims_hash(body))
+        record = Record("n1", 1, version, status, 1, 1, config.digest, 0, claims_hash(body))
         self.roster.merge([Update("n1", record, body)], "n1")
 
     def assert_blocked(self, *expected):
         blocked = tuple(datum for datum in ("d0", "d1") if self.holders.awaited("ip", datum))
         assert_that(blocked, equal_to(expected))
+
+
+class CatchingUpTests(FormerHoldersCase):
+    """n1 has made d0 exclusive before this node does."""
+
+    def catch_up(self, seconds):
+        self.clock.advance(seconds)
+        self.tracker.last_direct_ack["n1"] = self.clock.seconds()
+        self.holders.switch(EXCLUSIVE)
+
+    def test_hold_counts_as_new_if_the_peer_has_long_had_the_configuration(self):
+        self.publish(EXCLUSIVE, d0=Phase.HELD, d1=Phase.RELEASING)
+        self.catch_up(2 * REACTION)
+        self.assert_blocked("d1")
+
+    def test_time_under_the_earlier_configuration_does_not_count(self):
+        self.publish(PLAIN, d0=Phase.HELD)
+        self.clock.advance(2 * REACTION)
+        self.publish(EXCLUSIVE, d0=Phase.HELD)
+        self.catch_up(REACTION / 2)
+        self.assert_blocked("d0")
+
+    def test_time_in_which_the_peer_was_not_active_does_not_count(self):
+        self.publish(EXCLUSIVE, Status.JOINING, d0=Phase.HELD)
+        self.clock.advance(2 * REACTION)
+        self.publish(EXCLUSIVE, d0=Phase.HELD)
+        self.catch_up(REACTION / 2)
+        self.assert_blocked("d0")
+
+
+class ReleaseTests(FormerHoldersCase):
+    """n1 holds d0 and d1 without a lease when a change makes them exclusive."""
+
+    def setUp(self):
+        super().setUp()
+        self.publish(PLAIN, d0=Phase.HELD, d1=Phase.HELD)
+        self.holders.switch(EXCLUSIVE)
 
     def test_each_release_frees_only_its_data_point(self):
         self.publish(EXCLUSIVE, d0=Phase.RELEASING, d1=Phase.RELEASING)

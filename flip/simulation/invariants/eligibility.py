@@ -20,6 +20,7 @@ from flip.simulation.health import (
 )
 from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point, provided
@@ -229,7 +230,8 @@ class NoNeedlessMove(Invariant):
     it holds. A node that is drained or waiting for failback acquires nothing while another node is
     eligible under R7. Exempt are the `delay` during which changes are batched into one
     placement, and `alive` in an exclusive system, which the guard may start after some time. For
-    the same reason, a release there may be justified by the view in which it was decided.
+    the same reason, a release there may be justified by the view in which it was decided. An
+    outdated node also counts the servers that a newer configuration has added.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -262,6 +264,7 @@ class NoNeedlessMove(Invariant):
             return
         states = beliefs.eligibility_states(name)
         if call.event == "down" and settings.all_unfit == "stay":
+            states |= self._states_of_added_servers(machine, name)
             states |= self._decided.get(machine.id, {}).get(point, set())
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
@@ -274,6 +277,17 @@ class NoNeedlessMove(Invariant):
                 raise self.violated(
                     f"{machine.id} acquires {call.datum} while drained or waiting for failback"
                 )
+
+    def _states_of_added_servers(self, machine: Machine, name: str) -> set[EligibilityState]:
+        """Return the states of the running peers that serve a system only in a newer file."""
+        return {
+            peer.eligibility_state(name)
+            for peer in self.world.machines.values()
+            if peer.node is not None
+            and supersedes(rank_of(peer.config), machine.config)
+            and name in peer.config.me.systems
+            and peer.id not in machine.config.servers_of(name)
+        }
 
 
 class HealthyOwnerKept(Invariant):
