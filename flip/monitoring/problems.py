@@ -229,9 +229,9 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
             yield _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
         elif system["unserved"] and status["in_touch"] and _lacks_primary(status, name):
             action = "No node can serve as primary; 'flip status' on each node has the reason"
-            yield _unserved(name, system)._replace(action=action)
+            yield _unserved(name, system, status)._replace(action=action)
         elif system["unserved"] and status["in_touch"]:
-            yield _unserved(name, system)
+            yield _unserved(name, system, status)
         elif system["unserved"]:
             text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
             yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
@@ -275,7 +275,7 @@ def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
     return Alarm(code, text, name, name, f"Run 'flip health' on {peer}")
 
 
-def _unserved(name: str, system: DataStatus) -> Alarm:
+def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     """Return the alarm for unserved data points; a host setting may spare some that are held."""
     unserved, hindered = system["unserved"], system.get("hindered", {})
     blocked = system.get("blocked", {})
@@ -293,8 +293,12 @@ def _unserved(name: str, system: DataStatus) -> Alarm:
         f"{id} waits because a different host answers for {few(data, NAMED)}"
         for id, data in blocked.items()
     )
+    local = status["systems"].get(name)
+    needs_lease = local is not None and local.get("grants") is not None
+    other_cause = ", or waits for a lease" if needs_lease else ""  # a claim does not show which
     parts += (
-        f"{id} is still starting or restarting {few(data, NAMED)}" for id, data in starting.items()
+        f"{id} is still starting or restarting {few(data, NAMED)}{other_cause}"
+        for id, data in starting.items()
     )
     alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
     if blocked:

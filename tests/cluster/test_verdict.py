@@ -204,6 +204,8 @@ class ServiceTests(VerdictCase):
         world["n0"].reboot()
         world.run(8)
         assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
+        problem, *_ = troubles(world, "n1")
+        assert_that(problem["text"], contains_string("or waits for a lease"))
 
     def test_resource_is_unserved_while_alive_runs_after_a_failure(self):
         world = self.healthy(system())

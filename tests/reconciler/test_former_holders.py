@@ -4,6 +4,7 @@ from itertools import count
 from types import SimpleNamespace
 
 from hamcrest import assert_that, equal_to
+from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -11,6 +12,7 @@ from flip.membership.roster import Roster
 from flip.reconciler.former_holders import REACTION, FormerHolders
 from flip.simulation.host import validated
 from flip.wire.claims import Phase, claims_hash, encode_claims
+from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Record, Status, Update
 from tests.cluster.case import larger
 
@@ -36,11 +38,12 @@ class FormerHoldersCase(SynchronousTestCase):
         self.holders = FormerHolders(PLAIN, self.clock, membership, journal)
         self.roster.subscribe(self.holders.member_changed)
 
-    def publish(self, config, status=Status.ACTIVE, **phases):
+    def publish(self, config, *, readable=True, fields=None, **phases):
         body = encode_claims({"ip": phases}, {})
         version = next(self.versions)
-        record = Record("n1", 1, version, status, 1, 1, config.digest, 0, claims_hash(body))
-        self.roster.merge([Update("n1", record, body)], "n1")
+        record = Record("n1", 1, version, Status.ACTIVE, 1, 1, config.digest, 0, claims_hash(body))
+        record = replace(record, **fields or {})
+        self.roster.merge([Update("n1", record, body if readable else None)], "n1")
 
     def assert_blocked(self, *expected):
         blocked = tuple(datum for datum in ("d0", "d1") if self.holders.awaited("ip", datum))
@@ -67,12 +70,28 @@ class CatchingUpTests(FormerHoldersCase):
         self.catch_up(REACTION / 2)
         self.assert_blocked("d0")
 
-    def test_time_in_which_the_peer_was_not_active_does_not_count(self):
-        self.publish(EXCLUSIVE, Status.JOINING, d0=Phase.HELD)
-        self.clock.advance(2 * REACTION)
+    def test_time_of_a_peer_that_follows_only_after_this_node_does_not_count(self):
+        self.publish(PLAIN, readable=False, d0=Phase.HELD)
+        self.catch_up(2 * REACTION)
         self.publish(EXCLUSIVE, d0=Phase.HELD)
+        self.assert_blocked("d0")
+
+    def assert_time_does_not_count(self, before, after=None):
+        self.publish(EXCLUSIVE, fields=before, d0=Phase.HELD)
+        self.clock.advance(2 * REACTION)
+        self.publish(EXCLUSIVE, fields=after, d0=Phase.HELD)
         self.catch_up(REACTION / 2)
         self.assert_blocked("d0")
+
+    def test_time_in_which_the_peer_was_joining_does_not_count(self):
+        self.assert_time_does_not_count({"status": Status.JOINING})
+
+    def test_time_before_the_first_health_check_does_not_count(self):
+        unchecked = {"ineligible": ("ip",), "standings": bytes([EligibilityState.UNKNOWN])}
+        self.assert_time_does_not_count(unchecked)
+
+    def test_time_of_an_earlier_run_does_not_count(self):
+        self.assert_time_does_not_count({}, {"incarnation": 2, "birth": 2, "boot": 2})
 
 
 class ReleaseTests(FormerHoldersCase):
