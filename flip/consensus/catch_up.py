@@ -85,7 +85,7 @@ class RevisionCatchUp:
             self._exchange(roster.others)
 
     def _ask_silent_servers(self) -> None:
-        """Ask the servers that this node has never heard of for a revision, in turn.
+        """Request a revision from the servers whose records have not arrived, in turn.
 
         This node and its peers may all have been removed, and have lost their state since. The
         members then ignore their pings, and would be voted down although they are serving.
