@@ -20,7 +20,8 @@ class Severity(enum.IntEnum):
     CRITICAL = 2  # a data point is not served or is at risk, or failover is impossible
 
 
-WARNING, CRITICAL = Severity.WARNING, Severity.CRITICAL
+WARNING = Severity.WARNING
+CRITICAL = Severity.CRITICAL
 
 
 class AlarmCode(enum.StrEnum):
@@ -36,7 +37,9 @@ class AlarmCode(enum.StrEnum):
         cls, code: str, severity: Severity = WARNING, remedy: str | None = None
     ) -> AlarmCode:
         member = str.__new__(cls, code)
-        member._value_, member.severity, member.remedy = code, severity, remedy
+        member._value_ = code
+        member.severity = severity
+        member.remedy = remedy
         return member
 
     # Membership

@@ -94,7 +94,8 @@ class ReconfigurableNode(Node):
         stored: AcceptorState | None,
         ticket: RestartTicket | None,
     ) -> None:
-        self._env, history = env, env.history
+        self._env = env
+        history = env.history
         self.guard: RemoteGuard | None = None
         self._undone: tuple[Config, Failure] | None = None  # the last switch that failed midway
         self._provide_guard(loaded.config)
@@ -176,7 +177,8 @@ class ReconfigurableNode(Node):
         if self._env.before_switch is not None:
             await self._env.before_switch(loaded)
         self._try_parts(loaded)
-        before, membership = self._reload.loaded, self.parts.membership
+        before = self._reload.loaded
+        membership = self.parts.membership
         with self._env.switching(loaded):
             await membership.move(loaded.config)
             try:
@@ -192,7 +194,8 @@ class ReconfigurableNode(Node):
 
         Their imports can fail, which must happen in a review, and before a switch changes anything.
         """
-        env, config = self._env, loaded.config
+        env = self._env
+        config = loaded.config
         systems = [config.systems[name] for name in config.me.systems]
         prober = env.prober(loaded)
         if any(check.kind == "link" for one in systems for check in one.checks):

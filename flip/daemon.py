@@ -276,7 +276,8 @@ class Daemon(MultiService):
     @contextmanager
     def _switching(self, loaded: ActiveConfig) -> Iterator[None]:
         """Bind the new addresses before the node switches, and follow it if it succeeds."""
-        config, before = loaded.config, self.node.config
+        config = loaded.config
+        before = self.node.config
         with self.control.moving(config.control), self.web.moving(config.http):
             yield
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
@@ -305,7 +306,8 @@ class Daemon(MultiService):
         # Stop the node first, so that ``flip status`` and ``flip release`` work while it waits.
         await self.node.stopService()
         watch.stop()
-        ticket, gate = self.node.next_ticket, self._hooked.gate
+        ticket = self.node.next_ticket
+        gate = self._hooked.gate
         keeps = ticket is not None and ticket.keeps
         if ticket is not None and keeps and gate is not None:
             self.node.next_ticket = replace(ticket, muted_hooked=gate.leave_muted())

@@ -53,7 +53,8 @@ def _lines(module: str) -> list[str]:
 
 def _offsets() -> dict[str, int]:
     """Return where each module begins in `MEMBERS`."""
-    offsets, start = {}, 0
+    offsets = {}
+    start = 0
     while start := MEMBERS.find("\nflip", start) + 1:
         offsets[MEMBERS[start : MEMBERS.index("\n", start)]] = start
     return offsets
@@ -209,7 +210,8 @@ def _wrap(owner: object, path: str, current: str, keywords: dict[str, str]) -> N
     else:
         wrapper = _accepting(path, keywords, member)
         if isinstance(owner, ModuleType) and name != current:  # pickle finds it by these
-            wrapper.__module__, wrapper.__qualname__ = parent, name
+            wrapper.__module__ = parent
+            wrapper.__qualname__ = name
         setattr(owner, name, wrapper)
     if name == "__new__" and keywords and hasattr(owner, "_replace"):  # a named tuple
         _wrap(owner, f"{parent}._replace", "_replace", keywords)

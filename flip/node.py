@@ -126,8 +126,11 @@ class Node(OrderedService):
         self._guard = guard
         self._prober = prober
         self._crash_source = crash_source
-        self._kernel, self._is_local, self._surveyor = kernel, is_local, surveyor
-        self._ticket, self._muted = ticket, ticket.muted if ticket else None
+        self._kernel = kernel
+        self._is_local = is_local
+        self._surveyor = surveyor
+        self._ticket = ticket
+        self._muted = ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
         self._previous = config
 
@@ -159,8 +162,11 @@ class Node(OrderedService):
         self._fences = FenceSupervisor(
             self.reactor, parts.reconciler, parts.alarms.set, self.journal.has_inherited_fence
         )
-        reactor, membership, reconciler = self.reactor, parts.membership, parts.reconciler
-        runner, alarm = self._runner, parts.alarms.set
+        reactor = self.reactor
+        membership = parts.membership
+        reconciler = parts.reconciler
+        runner = self._runner
+        alarm = parts.alarms.set
         self._scripts = scripts = NotifyScriptRunner(reactor, runner, reconciler, membership, alarm)
         parts.notifiers.append(scripts)
         self.restart = GracefulRestart(
@@ -173,8 +179,11 @@ class Node(OrderedService):
 
     def _components(self) -> list[Component]:
         """Return the child services in start and reconfiguration order; they stop in reverse."""
-        parts, config = self.parts, self.config
-        membership, consensus, reconciler = parts.membership, parts.consensus, parts.reconciler
+        parts = self.parts
+        config = self.config
+        membership = parts.membership
+        consensus = parts.consensus
+        reconciler = parts.reconciler
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(parts)
@@ -313,14 +322,20 @@ class Node(OrderedService):
         :param guard: this node's guard, if it has one.
         """
         self._previous, self._config.current = self.config, config
-        self._keys, self._hooks, self._prober, self._echo = keys, hooks, prober, echo
+        self._keys = keys
+        self._hooks = hooks
+        self._prober = prober
+        self._echo = echo
         self._guard = guard or self._guard
         for component in self:
             component.switch()
 
     def _assemble(self) -> NodeParts:
         """Construct the parts, each after those that it depends on."""
-        config, journal, reactor, rng = self.config, self.journal, self.reactor, self._rng
+        config = self.config
+        journal = self.journal
+        reactor = self.reactor
+        rng = self._rng
         birth = max(int(self._wall() * 1000), journal.incarnation + 1)
         boot = rng.getrandbits(63)
         self._seal = seal = Seal(
@@ -379,7 +394,8 @@ class Node(OrderedService):
             is_local=self._is_local,
         )
         self.shutdown = Shutdown(reactor, membership, reconciler)
-        view, eligibility = reconciler.cluster_view, reconciler.eligibility
+        view = reconciler.cluster_view
+        eligibility = reconciler.eligibility
         SummarySender(self._config, membership.protocol, reconciler.former_holders.blocked)
         self._summaries = SummaryFetcher(
             reactor, membership.protocol, membership.roster, view, boot, reconciler.reconsider
@@ -427,12 +443,14 @@ class Node(OrderedService):
         )
 
     def _start_addresses(self) -> None:
-        parts, anchors = self.parts, self._ticket.anchors if self._ticket else {}
+        parts = self.parts
+        anchors = self._ticket.anchors if self._ticket else {}
         self._addresses.start(self.config, parts.reconciler, parts.membership, anchors, self._muted)
         parts.addresses = self._addresses.service
 
     def _switch_voter(self) -> None:
-        config, parts = self.config, self.parts
+        config = self.config
+        parts = self.parts
         parts.lease_server.voter.switch(config, config.ping_timeout, parts.hold_down.until)
         self._transport.switch(config.max_packet - self._seal.overhead)
 
@@ -442,14 +460,17 @@ class Node(OrderedService):
         A system that was removed or replaced stays until its resources are released. The
         reconciler then calls this method again.
         """
-        parts, addresses = self.parts, self._addresses
+        parts = self.parts
+        addresses = self._addresses
         config, hooks = parts.reconciler.prepare(self.config, self._hooks)
         parts.lease_client.switch(
             config, guards_of(config, self._guard, addresses.prepare(config, hooks))
         )
         parts.reconciler.switch(config, hooks, self._switch_systems)
         addresses.switched(config, parts.reconciler, parts.membership)
-        parts.config, parts.guard, parts.addresses = self.config, self._guard, addresses.service
+        parts.config = self.config
+        parts.guard = self._guard
+        parts.addresses = addresses.service
         self._supervisor.refresh()
 
     def _publish(self) -> None:
@@ -459,7 +480,8 @@ class Node(OrderedService):
 
     def _claim_unknown(self) -> None:
         """Claim new data points after state loss, because a previous run may have held them."""
-        consensus, before = self.parts.consensus, self._previous
+        consensus = self.parts.consensus
+        before = self._previous
         revision = None if consensus is None or consensus.has_base else consensus.revision
         if before.revision or self.journal.clean or revision is None:
             return
@@ -467,7 +489,8 @@ class Node(OrderedService):
             self.parts.reconciler.claim_added(before)
 
     async def _leave(self) -> None:
-        deadline, addresses = self.restart.deadline, self.parts.addresses
+        deadline = self.restart.deadline
+        addresses = self.parts.addresses
         if deadline is None:
             if not self.restart.stage.replaces:
                 self.restart.cancel()

@@ -91,7 +91,8 @@ def makeService(options: Mapping[str, Any]) -> IService:
 
     sys.setswitchinterval(SWITCH_INTERVAL)
     reactor.installNameResolver(ThreadedResolver(reactor))
-    ticket, fallback = decode_ticket(reexec.inherited_state()), reexec.Fallback()
+    ticket = decode_ticket(reexec.inherited_state())
+    fallback = reexec.Fallback()
     if ticket is not None and ticket.keeps and ticket.state_dir:
         fallback.arguments = (*RELEASE, ticket.state_dir, ticket.id)
     reexec.keep_signals_across_forks()

@@ -192,7 +192,9 @@ def extend(self: Any, points: Iterable[Point]) -> None:
 
 def be_exact(self: Any, points: Iterable[Point]) -> None:
     """Schedule a renewal for when a whole number of seconds is left until a deadline."""
-    now, lifetimes, renewals = self._clock.seconds(), self._lifetimes, self._renewals
+    now = self._clock.seconds()
+    lifetimes = self._lifetimes
+    renewals = self._renewals
     for point in points:
         if point in self._managed and (at := lifetimes.exact(_deadline(lifetimes, point), now)):
             renewals._timers.by(at, renewals._renew, point[0], EARLY)

@@ -132,7 +132,8 @@ def duplicate_watch(
         suspect=lambda point, claimed: conflicts().suspect(point, claimed=claimed),
         verify=lambda points: conflicts().verify(points),
     )
-    gate, probes = _bundle(heard=_ignore), _bundle(sweep=_ignore, expects=_ignore)
+    gate = _bundle(heard=_ignore)
+    probes = _bundle(sweep=_ignore, expects=_ignore)
     others = {"detector": detector, "gate": gate, "probes": probes, "alarm": alarm}
     DuplicateWatch.__init__(self, clock, kernel, managed, view=ViewHolder(config, {}), **others)
     switch_duplicate_watch(self, config, systems)

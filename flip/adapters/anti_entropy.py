@@ -51,7 +51,8 @@ def _source(interval: float) -> Any:
 
 class _Exchanges:
     def __init__(self, failing: Callable[[], Collection[str]], busy: Callable[[], bool]) -> None:
-        self._failing, self._busy = failing, busy
+        self._failing = failing
+        self._busy = busy
 
     @property
     def errors(self) -> Collection[str]:

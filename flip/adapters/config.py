@@ -26,7 +26,8 @@ def _dataclass_fields(named_tuple: Any) -> object:
 
 
 # These named tuples were released as dataclasses. With their fields, `dataclasses` accepts them.
-DOCUMENT_FIELDS, ISSUE_FIELDS = _dataclass_fields(Document), _dataclass_fields(ValidationIssue)
+DOCUMENT_FIELDS = _dataclass_fields(Document)
+ISSUE_FIELDS = _dataclass_fields(ValidationIssue)
 
 
 def validator() -> Any:

@@ -86,7 +86,9 @@ class Slots(HookQueue):
         super().__init__(
             Clock(), Immediate(self.fill), concurrency=lambda: limit, stuck_after=lambda: None
         )
-        self._work, self._idle, self._late = work, idle, late
+        self._work = work
+        self._idle = idle
+        self._late = late
         self._deadlines: dict[Deferred[None], IDelayedCall] = {}
         self._filling = False
 
@@ -146,11 +148,13 @@ class Fitness(Eligibility):
     ) -> None:
         unpublished = collaborator(own=collaborator(amend=lambda **fields: None))
         super().__init__(clock, Immediate(self._report), unpublished, systems)
-        self._changed, self._recovered = changed, recovered
+        self._changed = changed
+        self._recovered = recovered
         self._reported: dict[str, EligibilityState] = {}
 
     def _report(self) -> None:
-        before, self._reported = self._reported, {one: self.state(one) for one in self.ineligible}
+        before = self._reported
+        self._reported = {one: self.state(one) for one in self.ineligible}
         for system, state in before.items():
             if state >= EligibilityState.FAILING > self.state(system):
                 self._recovered(system, state)
@@ -185,7 +189,8 @@ class Gate(Readiness):
             patience=patience,
             large=False,
         )
-        self._changed, self._unsettled = changed, unsettled
+        self._changed = changed
+        self._unsettled = unsettled
 
     def update(self) -> None:
         """Re-evaluate the quorum and readiness state."""
@@ -194,7 +199,8 @@ class Gate(Readiness):
         super().update()
 
     def _become(self, state: NodeState) -> None:
-        before, progress = (self.open, self.isolated), self.state.progress
+        before = (self.open, self.isolated)
+        progress = self.state.progress
         super()._become(state)
         if state.progress is SyncProgress.OVERDUE and state.progress is not progress:
             self._unsettled(True)
@@ -238,7 +244,8 @@ class Division(SystemPlacement):
 
     def update(self) -> list[str]:
         """Recompute the placement if necessary, and report a new one."""
-        owners, wanted = self.owners, self.wanted
+        owners = self.owners
+        wanted = self.wanted
         affected = super().update()
         if self.owners is not owners or self.wanted is not wanted:
             self._divided(self.owners, self.wanted)
@@ -262,7 +269,8 @@ class _Systems(Mapping[str, SystemReconciler]):
     def __init__(
         self, placements: Mapping[str, SystemPlacement], systems: Mapping[str, SystemReconciler]
     ) -> None:
-        self._placements, self._systems = placements, systems
+        self._placements = placements
+        self._systems = systems
 
     def __getitem__(self, name: str) -> SystemReconciler:
         return cast(SystemReconciler, _System(self._placements[name], self._systems.get(name)))

@@ -85,7 +85,8 @@ class _Reachable(Mapping[str, bool]):
     """The results of a function, by peer."""
 
     def __init__(self, roster: Roster, reachable: Callable[[str], bool | None]) -> None:
-        self._roster, self._reachable = roster, reachable
+        self._roster = roster
+        self._reachable = reachable
 
     def __getitem__(self, id: str) -> bool:
         return bool(self._reachable(id))

@@ -151,7 +151,10 @@ class ReleasedAttempts:
         gave_up: Callable[[], bool],
     ) -> None:
         self.given_up: dict[str, str] = {}
-        self._clock, self._book, self._mark, self._drop = clock, book, mark, drop
+        self._clock = clock
+        self._book = book
+        self._mark = mark
+        self._drop = drop
         book.table.equip(me, "alive", alive)
         queue = cast(HookQueue, _Outstanding(outstanding))
         quarantine = _quarantine(system, self.given_up, gave_up)
@@ -300,11 +303,14 @@ class SystemKeeper(SystemReconciler):
             verify_runner=looker or runner,
         )
         self.released = False
-        self._is_acting, self._in_touch, self._on_dropped = acting, in_touch, dropped
+        self._is_acting = acting
+        self._in_touch = in_touch
+        self._on_dropped = dropped
 
     def plan(self, owners: Mapping[str, str], wanted: frozenset[str]) -> None:
         """Apply a new placement: the intended owners, and what this node should hold."""
-        before, mine = self.owners, self.wanted ^ wanted
+        before = self.owners
+        mine = self.wanted ^ wanted
         self.placement.owners, self.placement.wanted = dict(owners), wanted
         data = self.system.data
         self.mark([one for one in data if one in mine or before.get(one) != owners.get(one)])

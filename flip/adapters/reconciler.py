@@ -34,7 +34,8 @@ def init_hook_queue(
 
 def switch_hook_queue(self: Any, limit: int, patience: float | None) -> None:
     """Apply new limits, starting with the next hook."""
-    self._concurrency, self._stuck_after = lambda: limit, lambda: patience
+    self._concurrency = lambda: limit
+    self._stuck_after = lambda: patience
 
 
 def switch_guard_supervisor(self: Any, config: Config) -> None:

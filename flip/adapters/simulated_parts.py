@@ -227,7 +227,8 @@ class DaemonRun:
         self.mount = mount
         self._machine = machine
         self._kernel: SimulatedKernel | None = None
-        world, loaded = machine.world, _loaded(config)
+        world = machine.world
+        loaded = _loaded(config)
         seed = f"{world.seed} {machine.id} {life}"
         echo = SimulatedEcho(reactor, world.network, random.Random(f"{seed} echo"))
         self.node = Node(
@@ -272,7 +273,8 @@ class DaemonRun:
 class DaemonOrNode(SimulatedNode):
     """`Daemon`, which was a `DaemonRun` with six arguments, and later a node with three."""
 
-    start, end = DaemonRun.start, DaemonRun.end
+    start = DaemonRun.start
+    end = DaemonRun.end
 
     def __new__(cls, *args: Any, **kwargs: Any) -> Any:
         if len(args) + len(kwargs) > 3:

@@ -102,7 +102,8 @@ def init_world(current: Callable[..., None]) -> Callable[..., None]:
             if not checked:
                 vars(self.observers).update(own)
 
-    known, option = signature(current), Parameter("checked", Parameter.KEYWORD_ONLY, default=None)
+    known = signature(current)
+    option = Parameter("checked", Parameter.KEYWORD_ONLY, default=None)
     vars(init)["__signature__"] = known.replace(parameters=[*known.parameters.values(), option])
     return init
 

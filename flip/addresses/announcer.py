@@ -127,7 +127,8 @@ class Announcer:
         self._plan(announced, [after for after in times if after], system)
 
     def _complete(self) -> None:
-        addresses, self._incomplete = self._incomplete, []
+        addresses = self._incomplete
+        self._incomplete = []
         undisputed = [address for address in addresses if not self._disputed(address)]
         for kind in AnnouncementKind:
             if kind is not AnnouncementKind.REQUEST:

@@ -208,7 +208,8 @@ class ConflictDetector:
 
     def _forget_outdated(self, change: Change) -> None:
         """Discard the probes that a peer may have answered, once its claim begins or ends."""
-        before, after = change.claims_before or NO_CLAIMS, change.claims or NO_CLAIMS
+        before = change.claims_before or NO_CLAIMS
+        after = change.claims or NO_CLAIMS
         for point in [*self.answered, *self._probes]:
             name, datum = point
             changed = (datum in before.get(name, ())) != (datum in after.get(name, ()))
@@ -270,7 +271,8 @@ class ConflictDetector:
 
     def memory(self) -> ConflictsMemory:
         """Return the open conflicts."""
-        owner, announced = self._owners.get, self._announced_at.get
+        owner = self._owners.get
+        announced = self._announced_at.get
         conflicts = (
             OpenConflict(point, *found, point in self._duplicates, owner(point), announced(point))
             for point, found in self.answered.items()
@@ -465,7 +467,8 @@ class ConflictDetector:
         self._timers.ensure(REPORT_DELAY, self._report_all)
 
     def _report_all(self) -> None:
-        unreported, self._unreported = self._unreported, []
+        unreported = self._unreported
+        self._unreported = []
         found: dict[tuple[str, str, str | None, bool], list[str]] = {}
         for point in dict.fromkeys(unreported):
             if point in self.answered:
@@ -479,7 +482,8 @@ class ConflictDetector:
                 done = "also holds it, so neighbours may reach either host"
             text = f"{system}: {mac} answers for {few(ips)}{whose}"
             self._events.warn("address-conflict", f"{text}; this node {done}")
-        resolved, self._resolved = self._resolved, []
+        resolved = self._resolved
+        self._resolved = []
         for system in dict.fromkeys(system for system, _ in resolved):
             data = few([datum for name, datum in resolved if name == system])
             text = f"{system}: no other host answers for {data} any more"

@@ -65,7 +65,8 @@ def vips_of(systems: Iterable[System]) -> frozenset[str]:
 
 def detect(system: System, subnets: Subnets) -> DetectedInterfaces:
     """Detect the interfaces that a system's configuration omits."""
-    interfaces, problems = {}, []
+    interfaces = {}
+    problems = []
     for point in without_interface(system):
         try:
             interfaces[point.id] = subnets.interface(point.members)
@@ -100,7 +101,8 @@ def _companions(system: System, interfaces: Mapping[str, str]) -> Iterator[value
     by_ip = {_ip(one): name for id, name in interfaces.items() for one in system.points[id].members}
     for one in system.addressing.routes_and_rules:
         addresses = frozenset((name or by_ip.get(ip, UNDETECTED), ip) for name, ip in one.addresses)
-        words, names = one.words, {name for name, _ in addresses}
+        words = one.words
+        names = {name for name, _ in addresses}
         if words.get("dev") == UNDETECTED and len(names) == 1:
             words = {**words, "dev": names.pop()}
         yield one._replace(words=words, addresses=addresses)
@@ -222,7 +224,8 @@ class InterfaceDetector:
         if not self._vips:
             return Subnets()
         kernel = self._kernel
-        addresses, links = kernel.addresses(), kernel.links()
+        addresses = kernel.addresses()
+        links = kernel.links()
         return subnets_of(addresses, links, self._vips, kernel.outgoing, self._relied_on)
 
     def _update(self, *, patient: bool) -> None:
@@ -238,7 +241,8 @@ class InterfaceDetector:
         if not same:
             self._adopt(subnets)
         if not (same and patient):
-            wanted, self._named = self._detected | self._named, {}
+            wanted = self._detected | self._named
+            self._named = {}
             holding = (at for at in wanted if at in self._managed)
             self._changed([at for at in holding if wanted[at] != self._interface(at)])
 
@@ -247,8 +251,11 @@ class InterfaceDetector:
         return any(detect(system, subnets).problem for system in unaffected)
 
     def _adopt(self, subnets: Subnets | None) -> None:
-        before, self._detected, self._subnets = self._detected, {}, subnets
-        systems, problems = {}, {}
+        before = self._detected
+        self._detected = {}
+        self._subnets = subnets
+        systems = {}
+        problems = {}
         for name, system in self._configured.items():
             found = DetectedInterfaces({}, None) if subnets is None else detect(system, subnets)
             self._detected |= {(name, id): on for id, on in found.interfaces.items()}
@@ -258,7 +265,8 @@ class InterfaceDetector:
             systems[name] = with_interfaces(system, {**held, **found.interfaces})
             if found.problem is not None:
                 problems[name] = found.problem
-        self.systems, self.problems = systems, problems
+        self.systems = systems
+        self.problems = problems
         self._relied_on = {
             name
             for name in set(self._detected.values())
@@ -299,7 +307,8 @@ class DetectionReport:
 
     def update(self, problems: Mapping[str, str]) -> None:
         """Report the current problems, by system, and withdraw all others."""
-        before, self._problems = self._problems or {}, problems
+        before = self._problems or {}
+        self._problems = problems
         for name, problem in problems.items():
             if problem != before.get(name):
                 self._eligibility.add(ExclusionCause.UNDETECTED, (name,), message=problem)

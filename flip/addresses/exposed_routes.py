@@ -42,7 +42,8 @@ def exposed_routes(systems: Collection[System]) -> Iterator[tuple[str, str]]:
 
 def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, str]]:
     """Return each system and interface with a leased IPv4 VIP, but no IPv4 address of the host."""
-    vips, leased = set(), set()
+    vips = set()
+    leased = set()
     for system in systems:
         expires = system.addressing and (system.exclusive or system.addressing.kernel_lease)
         for ip, named in data_of(system):

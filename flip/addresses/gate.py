@@ -207,7 +207,8 @@ class AnnouncementGate:
         return [one for one in present if one.interface in names and self._is_vip(one)]
 
     def _is_vip(self, address: Address) -> bool:
-        view, ip = self._view.current, address.ip
+        view = self._view.current
+        ip = address.ip
         if ip not in view.link_local:
             return ip in view.vips
         return listed_as(address, view.link_local[ip], self._kernel.links()) is not None
@@ -217,7 +218,8 @@ class AnnouncementGate:
         links = self._kernel.links()
         name = parent_of(address.interface, links)
         if name not in self._links and not self._timers.stopped and can_probe(links.get(name)):
-            kernel, vips = self._kernel, partial(self._present, name)
+            kernel = self._kernel
+            vips = partial(self._present, name)
             neighbours = NeighbourCheck(kernel, name, self._view)
             self._links[name] = PassiveLink(
                 self._clock, kernel, self._rng, name, neighbours, vips, self._mute_soon
@@ -235,7 +237,8 @@ class AnnouncementGate:
 
     def _wanted(self) -> tuple[list[Address], list[Address]]:
         """Return the addresses to mute entirely, and those whose requests to mute."""
-        entirely, requests = [], []
+        entirely = []
+        requests = []
         for name, link in self._links.items():
             entirely += [address for address in link.contested if self._is_vip(address)]
             requests += self._present(name) if link.deaf else []
@@ -261,7 +264,8 @@ class AnnouncementGate:
             )
         elif self._muted[0] and not entirely:
             _log.info("this node answers for all of its VIPs again")
-        self._muted, self._refusal = (entirely, requests), None
+        self._muted = (entirely, requests)
+        self._refusal = None
 
     def _report_refusal(self, refusal: str) -> None:
         if refusal != self._refusal:

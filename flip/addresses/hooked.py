@@ -181,10 +181,12 @@ class HookedAddresses:
             self.gate = gate
             kernel.observe(gate)
             self._evaluate()
-            left, self._left_muted = self._left_muted, None
+            left = self._left_muted
+            self._left_muted = None
             if left is not None:
                 gate.resume(left)
-            waiting, self._waiting = self._waiting, {}
+            waiting = self._waiting
+            self._waiting = {}
             gate.announce(waiting)
 
     def _report(self, reason: str) -> None:
@@ -195,10 +197,13 @@ class HookedAddresses:
         )
 
     def _close(self) -> None:
-        gate, kernel, port = self.gate, self._kernel, self._port
+        gate = self.gate
+        kernel = self._kernel
+        port = self._port
         self.gate = self._kernel = self._port = None
         self._waiting.clear()
-        left, self._left_muted = self._left_muted, None
+        left = self._left_muted
+        self._left_muted = None
         if left is not None:
             (kernel or self._connect()).end_muting(left.descriptor)
         if gate is not None:

@@ -208,7 +208,8 @@ class LinkMonitor:
         notification, so a link seen as down here would never be reported as up again.
         """
         if not self._initialized:
-            self._known, self._initialized = dict(self._kernel.links()), True
+            self._known = dict(self._kernel.links())
+            self._initialized = True
             self._kernel.watch_settings(self._check_settings)
             if self._subnets is not None:
                 self._subnets.start(self._check_settings)

@@ -108,13 +108,15 @@ class AddressMaintainer:
         """
         now = self._clock.seconds()
         valid, (by, anchor) = self._lifetimes.valid(first, now), self._lifetimes.bounds(first)
-        ends, term = None if valid is None else now + valid, group.term
+        ends = None if valid is None else now + valid
+        term = group.term
         renewal = group.renewal = group.renewal or Renewal(
             addition
             for one in group.each
             for addition in one.assignment.additions(valid, by, anchor)
         )
-        renewal.valid, renewal.by = valid, by
+        renewal.valid = valid
+        renewal.by = by
         term.asked = -math.inf if ends is None else ends
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
@@ -125,7 +127,8 @@ class AddressMaintainer:
                         one.term = LifetimeTerm(term.ends)
                 self._renewed(errors, [(one, valid) for one in group.each], now)
             else:
-                term.ends, term.asked = ends, -math.inf
+                term.ends = ends
+                term.asked = -math.inf
 
         self._kernel.apply(renewal).addCallback(renewed).addErrback(
             lambda failure: _log.failure(_RENEWAL_ERROR, failure)
@@ -158,7 +161,8 @@ class AddressMaintainer:
         restored: list[ManagedPoint] = []
         for held, valid in renewed:
             addresses = held.assignment.addresses
-            own, at = errors[at : at + len(addresses)], at + len(addresses)
+            own = errors[at : at + len(addresses)]
+            at = at + len(addresses)
             if self._managed.by_point.get(held.point) is not held:
                 # Released in the meantime; the removal was queued behind this batch.
                 continue

@@ -223,7 +223,8 @@ class Assignment(NamedTuple):
         self, valid: int | None, by: float | None, anchor: str | None
     ) -> list[AddAddress]:
         """Return the changes that add or renew all addresses, to expire no later than `by`."""
-        label, macvlan = self.label, self.macvlan
+        label = self.label
+        macvlan = self.macvlan
         return [
             AddAddress(one, valid, label if one.version == 4 else None, by, True, anchor, macvlan)
             for one in self.addresses

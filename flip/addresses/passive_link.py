@@ -56,7 +56,8 @@ class NeighbourCheck:
 
         :raises AddressError: the neighbours cannot be listed or asked.
         """
-        responder, self._responder = self._responder, None
+        responder = self._responder
+        self._responder = None
         ips = await self._next() if responder is None else [responder]
         sources = self._sources()
         asked = {ip: self._request(ip, sources) for ip in ips if ":" not in ip or 6 in sources}
@@ -66,10 +67,8 @@ class NeighbourCheck:
 
     async def _next(self) -> list[str]:
         """Return the neighbours that have not been asked for the longest time, new ones first."""
-        cached, config = (
-            await self._kernel.neighbours_on(self._interface),
-            self._view.current.config,
-        )
+        cached = await self._kernel.neighbours_on(self._interface)
+        config = self._view.current.config
         peers = (server.ip for id, server in config.servers.items() if id != config.id)
         known = dict.fromkeys([*cached, *peers])
         new = [ip for ip in known if ip not in self._asked and not self._kernel.places(ip)]
@@ -150,7 +149,8 @@ class PassiveLink:
         """Record that another host has answered for an address, or has announced it."""
         if self._timers.stopped:
             return
-        first, new = not self.contested, address not in self.contested
+        first = not self.contested
+        new = address not in self.contested
         self._answered.add(address)
         self.contested[address] = self._unanswered_checks = 0
         if first:  # a host that took over one address has probably taken over the others

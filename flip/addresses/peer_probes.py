@@ -295,7 +295,8 @@ class PeerProbes:
             return
         if change.claims is None or self._timers.stopped:
             return
-        held, released = Phase.HELD, (None, Phase.RELEASING)
+        held = Phase.HELD
+        released = (None, Phase.RELEASING)
         for name in self._view.current.verifiers:
             now = change.claims.get(name, {})
             for datum in differing((change.claims_before or NO_CLAIMS).get(name, {}), now):
@@ -360,10 +361,12 @@ class PeerProbes:
                 self._again = [Vip(point, address) for address in held.assignment.addresses]
 
     def _questions(self) -> Iterator[Question]:
-        own, peer_for = cache(self._verifier.own_addresses), cache(self._peer)
+        own = cache(self._verifier.own_addresses)
+        peer_for = cache(self._peer)
         alike: dict[tuple[str, str, str | None, object], dict[Vip, None]] = {}
         for vip in self._next():
-            system, held = vip.point[0], self._managed.by_point.get(vip.point)
+            system = vip.point[0]
+            held = self._managed.by_point.get(vip.point)
             interface = "" if held is None else held.assignment.interface
             if (peer := peer_for(system, interface)) is not None and self._should_answer(vip):
                 control = control_for(vip.address.ip, own(interface))
@@ -425,7 +428,8 @@ class PeerProbes:
             self._end()
 
     def _end(self) -> None:
-        ended, self._round = self._round, None
+        ended = self._round
+        self._round = None
         if ended is None:
             return
         self._timers.cancel(self._end)
@@ -439,7 +443,8 @@ class PeerProbes:
                 self.paths.expect(path)
             if self.paths.note(path, vip.point, found, now):
                 self._due_paths[path] = None
-        again, rotated = [], set()
+        again = []
+        rotated = set()
         for asked, vip, found in ended.outcomes():
             if not self._should_answer(vip):
                 continue

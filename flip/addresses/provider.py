@@ -164,12 +164,14 @@ class AddressProvider:
 
     def open(self, refusal: str | None = None) -> None:
         """Start processing calls; if `refusal` is given, fail them with that reason."""
-        self.ready, self._refusal = refusal is None, refusal
+        self.ready = refusal is None
+        self._refusal = refusal
         self._flush_soon()
 
     def stop(self) -> None:
         """Stop, and fail the queued calls."""
-        self.ready, self._refusal = False, "address: flip is shutting down"
+        self.ready = False
+        self._refusal = "address: flip is shutting down"
         self._timers.clear()  # not `stop`: later calls must be refused too
         self._flush()
 
@@ -182,7 +184,8 @@ class AddressProvider:
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
         """Run several calls; fire with the result or error of each."""
-        batch, links = _Batch(len(calls), self._clock.seconds()), self._kernel.links()
+        batch = _Batch(len(calls), self._clock.seconds())
+        links = self._kernel.links()
         for place, call in enumerate(calls):
             try:
                 parsed = self._assignment(call)
@@ -200,7 +203,8 @@ class AddressProvider:
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
         """Return the data points that are not held, or have a missing or unusable address."""
-        unusable, held = self._managed.unusable(self._kernel.addresses()), self._managed.by_point
+        unusable = self._managed.unusable(self._kernel.addresses())
+        held = self._managed.by_point
         return [one for one in data if (system, one) not in held or (system, one) in unusable]
 
     def cancel(self, point: Point) -> None:
@@ -238,13 +242,16 @@ class AddressProvider:
             self._timers.ensure(0, self._flush)
 
     def _flush(self) -> None:
-        jobs, self._jobs = self._jobs, []
+        jobs = self._jobs
+        self._jobs = []
         if self._refusal is not None:
             self._refuse(jobs, self._refusal)
             return
-        now, present = self._clock.seconds(), self._kernel.addresses()
+        now = self._clock.seconds()
+        present = self._kernel.addresses()
         self._lifetimes.update_sharing(now)
-        prepared, terms = [], self._lifetimes.terms(now)
+        prepared = []
+        terms = self._lifetimes.terms(now)
         for job in jobs:
             try:
                 self._prepare(job, now, terms, present)
@@ -326,7 +333,8 @@ class AddressProvider:
 
     def _is_marked(self, job: _Job, address: Address) -> bool:
         """Return whether a present address has flip's mark or label, or is known to be flip's."""
-        found, parsed = self._kernel.addresses()[address], job.assignment
+        found = self._kernel.addresses()[address]
+        parsed = job.assignment
         label = parsed.label or default_label(address.interface)
         if found.marked or address in self._added or (found.label and found.label == label):
             return True
@@ -336,7 +344,8 @@ class AddressProvider:
 
     def _labelled(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for addresses with an unwanted label, which Linux cannot take off."""
-        present, parsed = self._kernel.addresses(), job.assignment
+        present = self._kernel.addresses()
+        parsed = job.assignment
         unlabelled = parsed.addresses if parsed.label is None else ()
         return [RemoveAddress(one) for one in unlabelled if one in present and present[one].label]
 
@@ -347,7 +356,8 @@ class AddressProvider:
         when the interface was renamed while flip was not running. A link-local address on another
         link is a different VIP, unless this data point was last added there.
         """
-        links, interface = self._kernel.links(), job.assignment.interface
+        links = self._kernel.links()
+        interface = job.assignment.interface
         copies = [
             place
             for address in job.assignment.addresses
@@ -369,7 +379,8 @@ class AddressProvider:
         return found
 
     def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
-        now, at = self._clock.seconds(), 0
+        now = self._clock.seconds()
+        at = 0
         acquired: list[ManagedPoint] = []
         done: list[_Job] = []
         if not (failures := any(errors)):

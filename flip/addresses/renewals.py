@@ -52,7 +52,8 @@ class RenewalScheduler:
         """Apply a new configuration; call after `Lifetimes.switch`."""
         for group in [one for each in self._managed.groups.values() for one in each]:
             self._break_up(group)
-        loops, self._loops = self._loops, {}
+        loops = self._loops
+        self._loops = {}
         for name in filter(self._lifetimes.interval, systems):
             title = f"renewing the addresses of {name}"
             renew = partial(self._renew, name, MIN_GAIN)
@@ -85,7 +86,8 @@ class RenewalScheduler:
             self._maintainer.renew([point for point in points if point in self._managed.incomplete])
 
     def _renew(self, system: str, min_gain: float) -> None:
-        now, managed = self._clock.seconds(), self._managed
+        now = self._clock.seconds()
+        managed = self._managed
         self._lifetimes.update_sharing(now)
         self._gather(system, now)
         for group in list(managed.groups[system]):

@@ -108,7 +108,8 @@ class Repair:
         ]
 
     def _repair(self) -> None:
-        vanished, self._vanished = self._vanished, []
+        vanished = self._vanished
+        self._vanished = []
         now = self._clock.seconds()
         expired: list[Point] = []
         waits: dict[float, list[Point]] = {}
@@ -195,7 +196,8 @@ class OrderRepair:
     def _repair(self) -> None:
         if misplaced := self._kernel.misplaced():
             owners = filter(None, map(self._managed.owner, misplaced))
-            self._renewing, self._due = True, False
+            self._renewing = True
+            self._due = False
             renewed = self._maintainer.renew(dict.fromkeys(held.point for held in owners))
             renewed.addCallback(lambda _: self._repaired())
 

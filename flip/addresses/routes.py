@@ -118,7 +118,8 @@ class Routes:
         """Stop reconciling; entries whose address is still present stay installed."""
         if self._routing is not None:
             # A node that has released everything may exit before the removals are reported.
-            installed, wanted = self._installed(), self._forms(self._wanted())
+            installed = self._installed()
+            wanted = self._forms(self._wanted())
             self._routing.change(plan_changes(installed, filter(wanted.__contains__, installed)))
             self._routing.close()
         self._timers.stop()
@@ -159,7 +160,8 @@ class Routes:
         )
 
     async def _run_pass(self) -> None:
-        self._due, self._recheck_at = False, math.inf
+        self._due = False
+        self._recheck_at = math.inf
         try:
             self._routing = self._routing or self._kernel.routing(self._routing_changed)
             self._resolve_macvlans()
@@ -203,7 +205,8 @@ class Routes:
 
     async def _reconcile(self, routing: Routing) -> list[str]:
         """Correct the kernel's state and verify it; return the failures, each with its reason."""
-        wanted, links = self._wanted(), self._kernel.links()
+        wanted = self._wanted()
+        links = self._kernel.links()
         routes = [one for one in wanted if isinstance(one, Route)]
         # Without its interface, the kernel would select a different one.
         failed: dict[Entry, str] = {
@@ -216,7 +219,8 @@ class Routes:
             self._state = await routing.read([one for one in routes if not one.metric])
             if self._timers.stopped:
                 return []
-            installed, forms = self._installed(), self._forms(wanted)
+            installed = self._installed()
+            forms = self._forms(wanted)
             self._detect_removals(forms)
             changes = plan_changes(installed, (one for one in forms if forms[one] not in failed))
             if not changes or not passes_left:
@@ -242,7 +246,8 @@ class Routes:
     ) -> None:
         """Try refused entries alone, so that working ones are not rearranged at every retry."""
         due = set(wanted).difference(failed)
-        refused, self._refused = self._refused, {}
+        refused = self._refused
+        self._refused = {}
         changes = [Reroute(form, True) for form, entry in refused.items() if entry in due]
         for change, result in zip(changes, await routing.change(changes), strict=True):
             if isinstance(result, AddressError) and result.errno != EEXIST:
@@ -278,8 +283,10 @@ class Routes:
 
     def _detect_removals(self, forms: Mapping[Entry, Entry]) -> None:
         """Report entries that disappeared although their address and interface did not change."""
-        changed, self._changed = self._changed, set()
-        missing, self._verified = self._verified.difference(self._state.installed), set()
+        changed = self._changed
+        self._changed = set()
+        missing = self._verified.difference(self._state.installed)
+        self._verified = set()
         sources = {one[1] for one in changed if isinstance(one, tuple)}
         removed = [
             entry

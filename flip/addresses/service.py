@@ -86,10 +86,14 @@ class AddressService:
         ask_witness: Callable[[float], bool] = lambda since: True,
         publish_subnets: Callable[[bytes], None] = lambda encoded: None,
     ) -> None:
-        kernel, systems, managed = host.kernel, host.systems, host.managed
-        eligibility, recovered = reconciler.eligibility, reconciler.retry_if_here
+        kernel = host.kernel
+        systems = host.systems
+        managed = host.managed
+        eligibility = reconciler.eligibility
+        recovered = reconciler.retry_if_here
         events = _IsolatedLog(isolated(events.warn), isolated(events.note))
-        self.provider, self.guard = host.provider, host.guard
+        self.provider = host.provider
+        self.guard = host.guard
         self._clock = clock
         self._host = host
         self._kernel = kernel
@@ -178,7 +182,8 @@ class AddressService:
 
     def start(self) -> None:
         """Connect to the kernel; provider calls are queued until that succeeds or fails."""
-        kernel, view = self._kernel, self._reconciler.cluster_view
+        kernel = self._kernel
+        view = self._reconciler.cluster_view
         self.provider.cohosts = view.cohosts.configs
         self._unmanaged.served_by_cohost = view.cohosts.serve
         self._host.observe(self)
@@ -292,8 +297,10 @@ class AddressService:
 
     def status(self, system: str, datum: str) -> dict[str, Any] | None:
         """Return a data point's address status, or None if it is neither held nor in conflict."""
-        point, now = (system, datum), self._clock.seconds()
-        held, conflict = self._managed.by_point.get(point), self._conflicts.answered.get(point)
+        point = (system, datum)
+        now = self._clock.seconds()
+        held = self._managed.by_point.get(point)
+        conflict = self._conflicts.answered.get(point)
         if held is None and conflict is None:
             return None
         ends = None if held is None else held.term.ends

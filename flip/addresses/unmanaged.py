@@ -147,7 +147,8 @@ class UnmanagedAddressCheck:
         """Ignore the link change; only addresses matter here."""
 
     def _check(self) -> None:
-        present, listings = self._kernel.addresses(), self._view.detected.listings
+        present = self._kernel.addresses()
+        listings = self._view.detected.listings
         self._suspected = {one for one in self._suspected if one in present and one.ip in listings}
         unmanaged = {
             address: named

@@ -112,7 +112,8 @@ class Verifier:
         packed = (*request.vips, request.control) if request.control else request.vips
         if any(len(one) not in (4, 16) for one in packed):
             return None
-        ips, own = [str(ip_address(one)) for one in packed], self.own_addresses(interface)
+        ips = [str(ip_address(one)) for one in packed]
+        own = self.own_addresses(interface)
         source = source_for(ips[: len(request.vips)], own)
         # A control of the same IP version is asked for in exactly the same way.
         same = len(packed[0])

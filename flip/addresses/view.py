@@ -46,7 +46,8 @@ class AddressView:
     @cached_property
     def verifiers(self) -> Mapping[str, list[str]]:
         """The peers that can verify the VIPs of each probed system, if it has any."""
-        me, found = self.config.id, {}
+        me = self.config.id
+        found = {}
         for name, system in self.systems.items():
             peers = [id for id in self.config.servers_of(name) if id != me]
             if peers and is_probed(system):

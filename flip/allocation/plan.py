@@ -54,7 +54,8 @@ def moves(before: Plan, after: Plan) -> list[Move]:
         old = _owners(before.get(system, {}))
         new = _owners(after.get(system, {}))
         for datum in old | new:
-            had, gets = old.get(datum, []), new.get(datum, [])
+            had = old.get(datum, [])
+            gets = new.get(datum, [])
             if had != gets:
                 found += [
                     Move(system, datum, source, target) for source, target in _exchanges(had, gets)

@@ -42,7 +42,8 @@ def assign_default_owners(
     known = frozenset(servers)
     free = [datum for datum in data if preferences.prefer.get(datum) not in known]
     quota = Counter(dealt[datum] for datum in free)
-    owners, unassigned = dict(dealt), free
+    owners = dict(dealt)
+    unassigned = free
     for wanted in (old, dealt):  # if the previous owner has no room, try the computed one
         unassigned, waiting = [], unassigned
         for datum in waiting:

@@ -194,7 +194,9 @@ class HealthCheck:
 
     def switch(self, check: Check, prober: Prober) -> None:
         """Apply new check settings, and probe with them now; the health state is kept."""
-        before, self.check, self._prober = self.check, check, prober
+        before = self.check
+        self.check = check
+        self._prober = prober
         if check == before:
             return
         self.condition = self.condition.uncounted()
@@ -226,7 +228,9 @@ class HealthCheck:
 
         :param missing: whether the interface does not exist, which is no flap and counts at once.
         """
-        passes, before, now = problem is None, self.condition, self._clock.seconds()
+        passes = problem is None
+        before = self.condition
+        now = self._clock.seconds()
         self._timers.clear()
         self.condition = before._replace(
             successes=int(passes),
@@ -293,7 +297,8 @@ class HealthCheck:
     def _overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
         self._wait(self.check.interval, self._overdue)
-        watched, self._watched = self._watched, self._clock.seconds()
+        watched = self._watched
+        self._watched = self._clock.seconds()
         if self._stalled(watched):
             return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._began
@@ -317,7 +322,8 @@ class HealthCheck:
         self._timers.start(seconds, call)
 
     def _judge(self, error: CheckFailed | None) -> None:
-        name, before = self._system, self.condition
+        name = self._system
+        before = self.condition
         if error is None:
             self._excused = 0
             successes = before.successes + 1
@@ -400,7 +406,8 @@ class HealthCheck:
 
     def _passed(self, was_eligible: bool) -> tuple[str | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""
-        first, title = self._is_undecided, self.check.title
+        first = self._is_undecided
+        title = self.check.title
         if self.check.role:
             return "role", f"this node is primary: its {title} passes"
         after = self._clock.seconds() - self.condition.since
@@ -431,8 +438,10 @@ class HealthCheck:
 
     def _apply(self) -> None:
         """Impose the effect of the current state, and only then withdraw the previous one."""
-        check, fit = self.check, self.condition.fit
-        before, self._exclusion = self._exclusion, None
+        check = self.check
+        fit = self.condition.fit
+        before = self._exclusion
+        self._exclusion = None
         if fit is None:
             self._impose(ExclusionCause.UNCHECKED, "has no result yet")
         elif self.condition.silent:

@@ -92,11 +92,14 @@ class HealthChecks:
         :param before: this node's systems under the previous configuration.
         """
         self._prober = prober
-        origins, self._config = system_origins(self._config.systems, config.systems), config
+        origins = system_origins(self._config.systems, config.systems)
+        self._config = config
         known = {(name, one.check): one for name, ones in self._checks.items() for one in ones}
-        previous, self._checks = self._checks, {}
+        previous = self._checks
+        self._checks = {}
         for name in config.me.systems:
-            checks, running = config.systems[name].checks, previous.pop(name, [])
+            checks = config.systems[name].checks
+            running = previous.pop(name, [])
             kept = _match_running(running, checks)
             self._checks[name] = [kept.get(one) or self._create_check(name, one) for one in checks]
             for check, one in kept.items():

@@ -159,7 +159,8 @@ class _TimeLimitedEndpoint:
 
     def _limit(self, protocol: Any) -> IProtocol:
         # As in `within`, a response that arrived during a stall is read first.
-        later, end = self._clock.callLater, protocol.transport.abortConnection
+        later = self._clock.callLater
+        end = protocol.transport.abortConnection
         later(self._longest, later, 0, end)
         return cast(IProtocol, protocol)
 

@@ -68,7 +68,9 @@ class LinkStates:
 
     def stop(self) -> None:
         """Stop following the interfaces."""
-        source, self._source, self.known = self._source, None, False
+        source = self._source
+        self._source = None
+        self.known = False
         if source is not None:
             source.stop()
         self._timers.clear()
@@ -89,7 +91,9 @@ class LinkStates:
     def _opened(self, result: Failure | None, source: LinkSource) -> None:
         if source is not self._source:
             return  # stopped in the meantime
-        self._links, self._error, self.known = dict(source.links()), None, True
+        self._links = dict(source.links())
+        self._error = None
+        self.known = True
         if result is not None:
             if not result.check(AddressError):
                 _log.failure("unexpected error reading the interfaces", result)

@@ -24,7 +24,9 @@ from flip.errors import CheckFailed, NoAnswer
 from flip.log import few
 
 # OpenSSL's X509_V_ERR_ codes.
-NOT_YET_VALID, EXPIRED, SELF_SIGNED = 9, 10, 18
+NOT_YET_VALID = 9
+EXPIRED = 10
+SELF_SIGNED = 18
 UNKNOWN_ISSUER = (2, 19, 20, 21)
 # OpenSSL's reasons, which vary by version, when the first bytes received are not a TLS record.
 NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")

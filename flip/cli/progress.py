@@ -26,20 +26,23 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
     :param ask: requests the progress, given the seconds since the wait began.
     """
     began = known = printed = time.monotonic()
-    last, stall = None, _Stall()
+    last = None
+    stall = _Stall()
     while True:
         try:
             waited = time.monotonic() - began
             now = stall.check(ask(waited), waited)
             text = now["text"]
         except ControlUnavailable as error:
-            now, text = {"state": "unknown", "text": str(error)}, "this node does not respond"
+            now = {"state": "unknown", "text": str(error)}
+            text = "this node does not respond"
         if now["state"] != "unknown":
             known = time.monotonic()
         if now["state"] == "failed" or time.monotonic() - known > PATIENCE:
             return now
         if not quiet and (text != last or time.monotonic() - printed > REMINDER):
-            last, printed = text, time.monotonic()
+            last = text
+            printed = time.monotonic()
             print(escape_line(f"{name}: {text} ({printed - began:.1f} s)"), flush=True)
         if now["state"] == "served":
             return now
@@ -58,7 +61,8 @@ class _Stall:
         if now["state"] != "moving" or "steps" not in now:
             return now
         if now["steps"] < self._fewest:
-            self._fewest, self._advanced = now["steps"], waited
+            self._fewest = now["steps"]
+            self._advanced = waited
         if (stalled := waited - self._advanced) > now["allowance"] + PATIENCE:
             return {"state": "failed", "text": f"{stalled:.0f} s without progress; {now['text']}"}
         return now

@@ -36,10 +36,12 @@ ABOVE_FILES = 1 << 40  # higher than the `config_version` of any ordinary file
 
 def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
     """Build the `Config` of node `id` from a validated document, with no warnings attached."""
-    servers, systems = _servers(parts), _systems(parts, id)
+    servers = _servers(parts)
+    systems = _systems(parts, id)
     quorum = int(parts.top.get("quorum", len(servers) // 2 + 1))
     bind = parts.top.get("bind")
-    key, key_path = parts.top["key"], parts.top.get("key_file")
+    key = parts.top["key"]
+    key_path = parts.top.get("key_file")
     value = partial(value_of, TOP, parts.top)
     return Config(
         id=id,
@@ -116,7 +118,8 @@ def _systems(parts: PartialDocument, id: str | None = None) -> dict[str, System]
 
 def _system(name: str, system: Section, parts: PartialDocument, id: str | None) -> System:
     value = partial(value_of, SYSTEM, system)
-    is_exclusive, config = value("exclusive"), per_server.merged(parts, name, id).values
+    is_exclusive = value("exclusive")
+    config = per_server.merged(parts, name, id).values
     verify_check = checks.verify_check(system)
     return System(
         name=name,

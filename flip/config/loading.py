@@ -220,7 +220,8 @@ class _Order:
 
     def position(self, path: JsonPath) -> tuple[int, ...]:
         """Return the sort key of a path; a missing key sorts after its existing siblings."""
-        value, position = self._root, []
+        value = self._root
+        position = []
         for step in path:
             if isinstance(value, dict) and step in value:
                 if id(value) not in self._names:

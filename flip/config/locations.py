@@ -102,7 +102,8 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     if close is not None:
         if _look_alike(name, close):
             # JSON escapes make the difference visible and can be pasted into the file.
-            here, there = json.dumps(name), json.dumps(close)
+            here = json.dumps(name)
+            there = json.dumps(close)
             note = "It looks the same but uses different Unicode characters"
             return f"; did you mean {shown(close)}? {note}: {there}, not {here}"
         return f"; did you mean {shown(close)}?"
@@ -134,7 +135,8 @@ class Suggestions:
 
 def _look_alike(one: str, other: str) -> bool:
     """Return whether two names differ only in non-ASCII characters, which may be look-alikes."""
-    one, other = normalize("NFC", one), normalize("NFC", other)
+    one = normalize("NFC", one)
+    other = normalize("NFC", other)
     return len(one) == len(other) and not any(
         a != b and (a + b).isascii() for a, b in zip(one, other, strict=True)
     )

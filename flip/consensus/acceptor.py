@@ -58,7 +58,9 @@ class Acceptor:
         Two different revisions share a number only after a forced reconfiguration on both sides of
         a partition. The greater digest then wins on every node.
         """
-        state, number, document = self._acceptor_store.state, question.number, question.document
+        state = self._acceptor_store.state
+        number = question.number
+        document = question.document
         diverged = number == state.number and document != state.document
         if document and (
             number > state.number or (diverged and digest(document) > digest(state.document))
@@ -71,7 +73,8 @@ class Acceptor:
 
         :raises OSError: the vote cannot be made durable.
         """
-        state, ballot = self._acceptor_store.state, question.ballot
+        state = self._acceptor_store.state
+        ballot = question.ballot
         if question.number != state.number + 1:
             return self._committed(question)
         if ballot < state.promised:

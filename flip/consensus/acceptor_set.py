@@ -111,7 +111,8 @@ class AcceptorSet:
         A member that runs with new storage then stays a member, so that it keeps its data points.
         """
         revision = decode(document)
-        members, needed = revision.members, len(revision.members) // 2 + 1
+        members = revision.members
+        needed = len(revision.members) // 2 + 1
         left = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
         if len(left) >= needed:
             return Members(members, needed, document)

@@ -90,8 +90,10 @@ def renumbered(
 
     Otherwise a renumbered node could not start, and renumbered nodes would never find each other.
     """
-    with_revision, written = settings["servers"], file.get("servers", {})
-    here, there = written.get(me, {}).get("ip"), with_revision[me]["ip"]
+    with_revision = settings["servers"]
+    written = file.get("servers", {})
+    here = written.get(me, {}).get("ip")
+    there = with_revision[me]["ip"]
     if "bind" in file or here in (None, there) or has_address(there) or not has_address(here):
         return settings
     servers = {
@@ -197,9 +199,11 @@ def start(
     located = locate(path, document, id)
     if located is None:
         config = host.configure(document, id)  # raises the detailed report
-        id, state_dir = config.id, config.state_dir
+        id = config.id
+        state_dir = config.state_dir
     else:
-        id, state_dir = located[0], located[1].state_dir
+        id = located[0]
+        state_dir = located[1].state_dir
     state = stored(path, former if former and must_move(former, state_dir) else state_dir, fresh)
     return starting(host, document, id, state), state
 
@@ -288,7 +292,8 @@ def _holding_back(host: HostAccess, loaded: ActiveConfig, base: bytes) -> Active
     previous = msgspec.json.decode(base) if base else {}
     if "cluster" not in previous or loaded.config.joining or equivalent(previous, loaded.shared):
         return loaded
-    old, new = layout(previous).servers, loaded.config.servers
+    old = layout(previous).servers
+    new = loaded.config.servers
     moved = any((old[id].ip, old[id].port) != (new[id].ip, new[id].port) for id in {*old} & {*new})
     if loaded.config.id in old and not moved:
         with suppress(ConfigError):  # for example, a hook of the previous file is gone

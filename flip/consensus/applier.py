@@ -174,7 +174,8 @@ class RevisionApplier:
 
         :returns: whether it is still the latest, and a majority has it, so this node may stop.
         """
-        state, members = self._acceptor_store.state, revision.members
+        state = self._acceptor_store.state
+        members = revision.members
         question = ConsensusRequest(0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document)
         answers = await self._ask_each([*members], question)
         informed = sum(one.in_force >= state.number for one in answers.values())

@@ -27,7 +27,8 @@ def has_diverged(replaced: bytes, document: bytes) -> bool:
 
 def describe_divergence(replaced: bytes, document: bytes) -> str:
     """Describe what a node loses by adopting a revision that has diverged from its own."""
-    old, new = decode(replaced), decode(document)
+    old = decode(replaced)
+    new = decode(document)
     changes = few(differences(new.file, old.file), LISTED) or "none"
     return (
         f"this node's revision {old.number} had diverged from the cluster's revision {new.number}"

@@ -80,7 +80,8 @@ class Founders:
     @property
     def has_outdated(self) -> bool:
         """True if the file has changed since the founding, and an absent founder may lack it."""
-        disks, founded = self.disks, self._acceptor_store.state.founded
+        disks = self.disks
+        founded = self._acceptor_store.state.founded
         present = sum(map(self._roster.present, disks))
         return len(disks) // 2 < present < len(disks) and founded != self._own().running
 
@@ -105,7 +106,8 @@ class Founders:
     def _is_due(self, id: str) -> bool:
         if id == self._roster.me or id not in self._roster or not self._roster.present(id):
             return False
-        record, seen = self._roster[id].record, self._sightings.get(id)
+        record = self._roster[id].record
+        seen = self._sightings.get(id)
         return record is not None and (seen is None or seen.run != _run(record))
 
     def _survey(self) -> None:
@@ -136,7 +138,8 @@ class Founders:
 
     def _deviates(self, record: Record, answer: ConsensusResponse) -> bool:
         """Return whether a peer was given a different file, and did not merely lose its state."""
-        own, mine = self._own(), self._roster[self._roster.me].record
+        own = self._own()
+        mine = self._roster[self._roster.me].record
         if answer.in_force or ({own.running, own.pending} - {""}) & {
             answer.running,
             answer.pending,
@@ -202,7 +205,8 @@ async def first_revision(
         reached = sum(answer.founded for answer in answers.values())
         founded = bool(founders) or 0 < reached < majority(len(servers))
         await _require_all(membership, file, disks, clock, founded=founded)
-        asked, members = [*disks], disks
+        asked = [*disks]
+        members = disks
         if len(asked) < majority(len(servers)):
             members = {id: founders.get(id, "") for id in servers} | disks
         revision = first(file, members)
@@ -220,7 +224,8 @@ def first_acceptors(
     revision: Revision, founders: Mapping[str, str], confirmed: Container[str]
 ) -> Members:
     """Return who commits a first revision: a majority of the founders, or else all nodes."""
-    members, needed = revision.members, majority(len(revision.members))
+    members = revision.members
+    needed = majority(len(revision.members))
     left = {id: disk for id, disk in members.items() if id not in confirmed}
     if len(left) < needed:
         return Members(left, len(left), b"")
@@ -261,7 +266,8 @@ async def diagnose(
 
     A node that has just died counts as reachable until a probe of it has timed out.
     """
-    since, acks = clock.seconds(), membership.quorum_tracker.last_direct_ack
+    since = clock.seconds()
+    acks = membership.quorum_tracker.last_direct_ack
 
     def answering() -> list[str]:
         return [id for id in silent if acks.get(id, -math.inf) >= since]
@@ -275,7 +281,8 @@ async def diagnose(
 
 def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
     """Return a firewall hint for each node in `silent` that responds over UDP but not TCP."""
-    roster, reachable = membership.roster, membership.quorum_tracker.reachable
+    roster = membership.roster
+    reachable = membership.quorum_tracker.reachable
     return {
         id: f"responds over UDP but not over TCP; check {CHECK_TCP}, and that its disk works"
         for id in silent

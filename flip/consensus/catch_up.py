@@ -59,7 +59,8 @@ class RevisionCatchUp:
     def tick(self, revision: Revision | None) -> None:
         """Contact the nodes that are due in this tick."""
         self._ticks += 1
-        roster, me = self._membership.roster, self._acceptor_set.me
+        roster = self._membership.roster
+        me = self._acceptor_set.me
         if self._rejections and self._has_peers():
             self._rejections = 0
         if self._revoked_by is not None:
@@ -108,7 +109,8 @@ class RevisionCatchUp:
     def _exchange(self, ids: Sequence[str]) -> None:
         """Exchange committed revisions with a random one of these nodes."""
         if ids:
-            state, peer = self._acceptor_store.state, self._rng.choice(ids)
+            state = self._acceptor_store.state
+            peer = self._rng.choice(ids)
             question = ConsensusRequest(
                 0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document, disk=state.disk
             )
@@ -124,7 +126,8 @@ class RevisionCatchUp:
 
     def _failed(self, failure: Failure, peer: str) -> None:
         ignore_no_response(failure)
-        me, roster = self._acceptor_set.me, self._membership.roster
+        me = self._acceptor_set.me
+        roster = self._membership.roster
         action = f"Run 'flip invite {me}' there, then 'flip join' here"
         if failure.check(OwnKeyRevoked):
             # With a witness this node would otherwise take over from a peer that is alive.

@@ -39,7 +39,8 @@ class FormerLists:
         self._roster = None
 
     def _changed(self, change: Change) -> None:
-        roster, record = self._roster, change.record
+        roster = self._roster
+        record = change.record
         if roster is None or record is None or not roster[change.member].missing:
             return
         # A record has the number plus one. The first revision has the file that all nodes ran.

@@ -27,7 +27,8 @@ def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Gene
     """
     found = {}
     for id in roster.others:
-        member, answer = roster[id], answers.get(id)
+        member = roster[id]
+        answer = answers.get(id)
         features = member.features | (answer.features if answer else 0)
         if features & SERVICES:
             found[id] = Generation.ROLE_ANSWERS if features & ROLE_ANSWERS else Generation.SERVICES

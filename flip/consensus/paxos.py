@@ -68,8 +68,10 @@ class Paxos:
             revisions=revisions,
         )
         self._acceptor = acceptor
-        self.learn, self.adopt = acceptor.learn, acceptor.adopt
-        self.decide, self.confirm = proposer.decide, proposer.confirm
+        self.learn = acceptor.learn
+        self.adopt = acceptor.adopt
+        self.decide = proposer.decide
+        self.confirm = proposer.confirm
 
     @property
     def committed(self) -> int:

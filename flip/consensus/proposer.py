@@ -116,8 +116,10 @@ class Proposer:
         :param amend: returns None if there is nothing to change. It may be called again with a
             later revision. Its exceptions propagate.
         """
-        decision, mine = Decision(Outcome.UNCHANGED), None
-        began, attempt = self._clock.seconds(), 0
+        decision = Decision(Outcome.UNCHANGED)
+        mine = None
+        began = self._clock.seconds()
+        attempt = 0
         while True:
             state = self._acceptor_store.state
             if mine is not None and state.number >= mine[0]:
@@ -127,7 +129,8 @@ class Proposer:
             if self._clock.seconds() - began >= LIMIT:
                 return decision
             attempt += 1
-            members, ballot = self._members(state.document), self._next_ballot()
+            members = self._members(state.document)
+            ballot = self._next_ballot()
             promises = await self._broadcast(members, RequestType.PREPARE, ballot, b"")
             self._note_missing(decision, members, promises)
             if _is_quorum(promises, ballot, members) and self._is_at(state.document):
@@ -136,7 +139,8 @@ class Proposer:
                     value = amend(members.base)
                     if value is None:
                         return Decision(Outcome.DECIDED)
-                    decision.outcome, mine = Outcome.UNKNOWN, (state.number + 1, value)
+                    decision.outcome = Outcome.UNKNOWN
+                    mine = (state.number + 1, value)
                 answers = await self._broadcast(members, RequestType.ACCEPT, ballot, value)
                 self._note_missing(decision, members, answers)
                 if _is_quorum(answers, ballot, members) and self._is_at(state.document):
@@ -156,9 +160,11 @@ class Proposer:
         self, members: Members, matter: RequestType, ballot: Ballot, document: bytes
     ) -> Deferred[dict[str, ConsensusResponse]]:
         """Ask all acceptors; fire with the valid responses once a quorum agrees or all end."""
-        number, answers = self._acceptor_store.state.number + 1, dict[str, ConsensusResponse]()
+        number = self._acceptor_store.state.number + 1
+        answers = dict[str, ConsensusResponse]()
         question = ConsensusRequest(0, 0, matter, number, ballot, document)
-        waiting, done = {*members.disks}, Deferred[dict[str, ConsensusResponse]]()
+        waiting = {*members.disks}
+        done = Deferred[dict[str, ConsensusResponse]]()
 
         def heard(answer: ConsensusResponse, id: str) -> None:
             self._highest = max(self._highest, answer.promised.number)

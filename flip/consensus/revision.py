@@ -128,7 +128,8 @@ class Revision(msgspec.Struct, frozen=True):
         A server that has not joined yet is known only to itself (`joining`). One that is leaving
         has no systems.
         """
-        wanted, settings = self.wanted, {**self.file}
+        wanted = self.wanted
+        settings = {**self.file}
         if self.old_key:
             settings["key"] = self.keys
         servers = {id: one for id, one in wanted.items() if id in self.members or id == joining}

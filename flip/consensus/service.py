@@ -274,7 +274,8 @@ class ConsensusService:
     @property
     def former(self) -> Mapping[str, Any] | None:
         """The file before the last change; None if there was none, or this node missed it."""
-        former, revision = self._acceptor_store.state.former, self.revision
+        former = self._acceptor_store.state.former
+        revision = self.revision
         if not former or revision is None:
             return None
         file = decode(former).file
@@ -400,7 +401,8 @@ class ConsensusService:
         revision = None if self.number else await self._first_revision()
         if revision is None:
             return
-        founders, confirmed = self.founders.disks, self._membership.roster.confirmed
+        founders = self.founders.disks
+        confirmed = self._membership.roster.confirmed
         self._initial_members = first_acceptors(revision, founders, confirmed)
         founded = self._initial_members.disks == founders
         decision = await self._paxos.decide(lambda state: None if state else encode(revision))
@@ -478,7 +480,8 @@ class ConsensusService:
 
     def learnt(self, number: int, document: bytes) -> None:
         """Start applying a newly committed revision, and report a divergence from it."""
-        replaced, self._document = self._document, document
+        replaced = self._document
+        self._document = document
         if has_diverged(replaced, document):
             self.discarded = describe_divergence(replaced, document)
             self._warn("diverged", self.discarded)
@@ -494,7 +497,8 @@ class ConsensusService:
         self.founders.tick()
         if self.founders.has_outdated and self._membership.ready and not self._stepping:
             self._begin(self._protect_file())
-        before, self._accepted = self._accepted, self._acceptor_store.state.accepted
+        before = self._accepted
+        self._accepted = self._acceptor_store.state.accepted
         if before is not None and before == self._accepted and self._may_step():
             # The proposal may be chosen, and the only node that knows it may be dead.
             self._begin(self._paxos.decide(lambda _: None))

@@ -212,7 +212,9 @@ def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str,
 
     Newcomers get no share yet, because nodes that have not heard of them consider them down.
     """
-    owners, former, current = {}, layout(before.file), layout(now.file)
+    owners = {}
+    former = layout(before.file)
+    current = layout(now.file)
     for name, system in current.systems.items():
         if system.type != "shard" or name not in former.systems:
             continue
@@ -224,7 +226,8 @@ def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str,
         # A moved data point keeps its entry, and counts there, so that no other one compensates.
         sharing = {*former.systems[name].placement_order(former.servers)} & before.members.keys()
         sharing -= {*before.newcomers}
-        was, moving = former.systems[name].special, now.moves > before.moves
+        was = former.systems[name].special
+        moving = now.moves > before.moves
         counted = {
             id: old[id]
             for id, one in system.special.items()
@@ -252,7 +255,8 @@ def _default_owners(
     old: Mapping[str, str],
     counted: Mapping[str, str] = MappingProxyType({}),
 ) -> dict[str, str]:
-    system, servers = cluster.systems[name], cluster.servers
+    system = cluster.systems[name]
+    servers = cluster.servers
     weights = {id: servers[id].weight for id in system.placement_order(servers) if id in members}
     if not weights:
         return {}

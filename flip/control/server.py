@@ -219,7 +219,9 @@ class ControlService(Service):
             port.stopListening()
             raise
         self._withdraw()
-        former, self._port, self._path = self._port, port, path
+        former = self._port
+        self._port = port
+        self._path = path
         self._advertise(path)
         if former is not None:
             maybeDeferred(former.stopListening).addErrback(self._missed)
@@ -231,7 +233,8 @@ class ControlService(Service):
         self._withdraw()
         if self._port is None:
             return succeed(None)
-        port, self._port = self._port, None
+        port = self._port
+        self._port = None
         return maybeDeferred(port.stopListening).addErrback(self._missed)
 
     def _withdraw(self) -> None:

@@ -17,7 +17,8 @@ from flip.config.paths import run_directory
 from flip.process.preflight import is_listening
 
 VARIABLE = "FLIP_RUNTIME_DIR"  # overrides the runtime directory; empty disables discovery
-SOCKET, LINK = ".sock", ".link"
+SOCKET = ".sock"
+LINK = ".link"
 
 
 class DiscoveredSockets(NamedTuple):

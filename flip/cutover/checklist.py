@@ -47,8 +47,10 @@ class Checklist:
         addresses: Sequence[Address],
         say: Callable[[str], None],
     ) -> None:
-        self._config, self._scope = config, scope
-        self._old, self._new = old, new
+        self._config = config
+        self._scope = scope
+        self._old = old
+        self._new = new
         self._addresses = addresses
         self._say = say
         self._to_flip = isinstance(new, FlipDaemon)
@@ -64,7 +66,8 @@ class Checklist:
         :raises CutoverFailed: the cutover must not begin.
         :raises ConfigError: a program is missing.
         """
-        config, scope = self._config, self._scope
+        config = self._config
+        scope = self._scope
         self._check_daemons()
         running = _keepalived() if self._old.name == "keepalived" else None
         installed = running and self._read(running)
@@ -122,7 +125,9 @@ class Checklist:
             )
 
     def _check_daemons(self) -> None:
-        old, new, path = self._old, self._new, self._config.path
+        old = self._old
+        new = self._new
+        path = self._config.path
         if new.is_running():
             raise CutoverFailed(f"Both daemons run on this host. Stop {new.name} first.")
         if self._to_flip and not old.is_running():
@@ -177,7 +182,9 @@ class Checklist:
         return None
 
     def _rehearse(self, by_unit: bool) -> Rehearsal:
-        path, id, unit = self._config.path, self._config.id, self._new.unit
+        path = self._config.path
+        id = self._config.id
+        unit = self._new.unit
         if by_unit:
             named = " --id" in self._new.unit_property("ExecStart")
             return rehearse(f"{unit}.service", path, id if named else None)

@@ -95,7 +95,8 @@ class LinuxHost:
         self._listener: VrrpListener | None = None
 
     def wait(self, seconds: float) -> None:
-        held, listener = self._held, self._listener
+        held = self._held
+        listener = self._listener
         socks = [*(held.responder.socks if held else ()), *([listener.sock] if listener else ())]
         select.select([self._sock, *socks], [], [], seconds)
         if listener is not None:

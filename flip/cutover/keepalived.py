@@ -71,7 +71,8 @@ def _last_load(directory: Path) -> tuple[float | None, tuple[str, ...]]:
 
 def options(words: Sequence[str]) -> dict[str, str]:
     """Return the short options of a command line, and those of `LONG` by their short name."""
-    found, rest = {}, iter(words)
+    found = {}
+    rest = iter(words)
     for word in rest:
         if word.startswith("--"):
             name, equals, value = word[2:].partition("=")

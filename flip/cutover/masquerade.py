@@ -37,15 +37,25 @@ NEW, GET, DELETE = 0x100, 0x101, 0x102  # IPCTNL_MSG_CT_*
 HEADER = 4  # bytes of nfgenmsg, which begins with the address family
 # The attributes of an entry (CTA_*), and the bits of its status (IPS_*).
 ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, HELPER, SOURCE_NAT, TIMEOUT, MARK = range(1, 9)
-ID, MASTER, ZONE, LABELS = 12, 14, 18, 22
-TRANSLATED_SOURCE, TRANSLATED_DESTINATION, OFFLOADED = 1 << 4, 1 << 5, 1 << 14
+ID = 12
+MASTER = 14
+ZONE = 18
+LABELS = 22
+TRANSLATED_SOURCE = 1 << 4
+TRANSLATED_DESTINATION = 1 << 5
+OFFLOADED = 1 << 14
 # The attributes of a tuple; those of the destination are higher by one.
-ADDRESSES, PORTS, TUPLE_ZONE, PROTOCOL, SOURCE_PORT = 1, 2, 3, 1, 2
+ADDRESSES = 1
+PORTS = 2
+TUPLE_ZONE = 3
+PROTOCOL = 1
+SOURCE_PORT = 2
 SOURCE_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 3}
 ECHO_ID = {socket.AF_INET.value: 4, socket.AF_INET6.value: 7}
 # The attributes of a translation: its lowest address, and its range of ports.
 NAT_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 4}
-NAT_PORTS, LOWEST_PORT = 3, 1
+NAT_PORTS = 3
+LOWEST_PORT = 1
 TCP, TCP_FLAGS, LIBERAL = 1, (4, 5), 0x08  # a new entry cannot know the windows
 
 
@@ -76,7 +86,9 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
     :param seconds: the time limit.
     :raises AddressError: some entries were not replaced.
     """
-    packed, due, deadline = {pack(ip) for ip in ips}, 0.0, time.monotonic() + seconds
+    packed = {pack(ip) for ip in ips}
+    due = 0.0
+    deadline = time.monotonic() + seconds
     rehearsed: dict[Hashable, RequestResult] = {}
 
     def pace() -> None:
@@ -139,11 +151,14 @@ def _key(message: Message, entry: dict[int, memoryview]) -> bytes:
 
 
 def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | None:
-    family, entry = message.payload[0], attributes(message.payload[HEADER:])
+    family = message.payload[0]
+    entry = attributes(message.payload[HEADER:])
     if not _is_replaceable(ips, message, entry):
         return None
-    original, reply = attributes(entry[ORIGINAL]), attributes(entry[REPLY])
-    ends, ports = attributes(reply[ADDRESSES]), attributes(reply[PORTS])
+    original = attributes(entry[ORIGINAL])
+    reply = attributes(entry[REPLY])
+    ends = attributes(reply[ADDRESSES])
+    ports = attributes(reply[PORTS])
     source = SOURCE_IP[family]
     # Linux expects the reply as it would be without the translation, and applies that itself.
     nat = attribute(NAT_IP[family], bytes(ends[source + 1]))
@@ -155,7 +170,8 @@ def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | Non
     untranslated = _nest(ADDRESSES, ends) + _nest(PORTS, ports)
     rest = attribute(SOURCE_NAT | NESTED, nat)
     rest += _copy(entry, STATUS, TIMEOUT, MARK, LABELS) + _protocol_state(entry)
-    key, new = _key(message, entry), partial(Request, NEW, ACK | CREATE | EXCLUSIVE)
+    key = _key(message, entry)
+    new = partial(Request, NEW, ACK | CREATE | EXCLUSIVE)
     back = attribute(REPLY | NESTED, untranslated + _copy(reply, TUPLE_ZONE))
     original.pop(TUPLE_ZONE, None)
     spare = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)

@@ -71,7 +71,8 @@ class CutoverPeers:
         self.port = address[1]
         self._keys = [f"flip cutover {key}".encode() for key in keys]
         self._heard_at: dict[str, float] = {}
-        self._clock, self._sent_at = clock, 0.0
+        self._clock = clock
+        self._sent_at = 0.0
         family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         self.sock = sock or socket.socket(family, socket.SOCK_DGRAM)
         self.sock.setblocking(False)
@@ -112,7 +113,8 @@ class CutoverPeers:
                 self.sock.sendto(hmac.digest(self._keys[0], body, "sha256") + body, (ip, self.port))
 
     def _receive(self, datagram: bytes) -> None:
-        signature, body = datagram[:SIGNATURE], datagram[SIGNATURE:]
+        signature = datagram[:SIGNATURE]
+        body = datagram[SIGNATURE:]
         signatures = (hmac.digest(key, body, "sha256") for key in self._keys)
         if not any(hmac.compare_digest(signature, one) for one in signatures):
             return

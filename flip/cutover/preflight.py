@@ -40,7 +40,9 @@ class CutoverScope:
     """
 
     def __init__(self, cluster: Config, me: str, without: Collection[str]) -> None:
-        self.cluster, self.me, self._without = cluster, me, without
+        self.cluster = cluster
+        self.me = me
+        self._without = without
         systems = [
             system
             for system in cluster.systems.values()

@@ -96,7 +96,8 @@ class Cutover:
         self.interrupted = False
         self._scope = scope
         self._peers = peers
-        self._old, self._new = old, new
+        self._old = old
+        self._new = new
         self._addresses = addresses
         self._points = scope.points(addresses)
         self._first = first
@@ -165,7 +166,8 @@ class Cutover:
             raise
 
     def _await_peers(self) -> None:
-        peers, deadline = self._peers, self._clock() + MEETING
+        peers = self._peers
+        deadline = self._clock() + MEETING
         if peers.ips:
             self._say(
                 f"Waiting for the same command on {few(list(peers.ips))} (UDP port {peers.port})."
@@ -364,7 +366,8 @@ class Cutover:
     def _complete(self, step: int) -> None:
         """Publish a step, and wait until the other hosts have completed it too."""
         self._check_aborted()
-        peers, step = self._peers, step + self._offset
+        peers = self._peers
+        step = step + self._offset
         peers.publish(step)
         while True:
             self._check_aborted()

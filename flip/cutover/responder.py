@@ -16,7 +16,9 @@ from flip.kernel.arp_ndp.announcement import forwards
 from flip.kernel.arp_ndp.probe import ADVERTISEMENT, ARP, LINK_LOCAL_HOPS, READ, SIZE, read_arp
 from flip.kernel.sockets import HostSockets, listen_to_arp
 
-SOL_PACKET, ADD_MEMBERSHIP, UNICAST = 263, 1, 3
+SOL_PACKET = 263
+ADD_MEMBERSHIP = 1
+UNICAST = 3
 MEMBERSHIP = struct.Struct("=iHH8s")  # packet_mreq: interface, type, length, MAC address
 PLACE = struct.Struct("=16sI")  # in6_pktinfo and ipv6_mreq: an address and an interface index
 

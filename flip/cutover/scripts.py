@@ -86,7 +86,8 @@ class ScriptComparison:
         if service.problems:
             problems = "; ".join(str(one).removesuffix(".") for one in service.problems)
             raise CutoverFailed(f"flip could not start as {service.user}: {problems}.")
-        refusals, as_root = [], cache(as_root)
+        refusals = []
+        as_root = cache(as_root)
         for failure in service.failures:
             checks = self._config.systems[failure.system].checks
             check = next(one for one in checks if one.name == failure.name)
@@ -177,7 +178,8 @@ class ScriptComparison:
     def _argv(self, program: Program) -> tuple[str, ...]:
         """Return a program with its real path if it has one."""
         name, *arguments = (program,) if isinstance(program, str) else program
-        config, path = self._config, os.environ.get("PATH", os.defpath)
+        config = self._config
+        path = os.environ.get("PATH", os.defpath)
         try:
             hook = find_hook(name, base=config.path.parent, hook_dir=config.hook_dir, path=path)
         except HookNotFound:

@@ -115,7 +115,8 @@ def spare_jobs(processes: Collection[Path]) -> None:
     :raises CutoverFailed: some remain, so that stopping the unit would kill them.
     :raises SystemdUnavailable: systemd does not answer.
     """
-    unit, own = unit_of(processes), {one.name for one in processes}
+    unit = unit_of(processes)
+    own = {one.name for one in processes}
     if unit is None or unit["KillMode"] in ("process", "none"):
         return
     reason = "they keep starting others"

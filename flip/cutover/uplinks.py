@@ -33,7 +33,8 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
         virtual = is_macvlan(link.name) or link.mac.startswith(VRRP_MACS)
         return (virtual and link.lower) or link.number, address.version
 
-    vips, links = set(addresses), table.links
+    vips = set(addresses)
+    links = table.links
     usable = [
         one
         for one in table.addresses
@@ -66,7 +67,8 @@ class LoopbackCopy:
     def __init__(
         self, kernel: BlockingRequests, table: Table, sources: Iterable[Address], cleanup: ExitStack
     ) -> None:
-        self._kernel, self._due = kernel, 0.0
+        self._kernel = kernel
+        self._due = 0.0
         copies = (Address("lo", one.ip, 32) for one in sources if one.version == 4)
         self._copy = copy = next(copies, None)
         if copy and copy in table.addresses and table.addresses[copy].label != CUTOVER_LABEL:

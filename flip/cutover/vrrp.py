@@ -95,7 +95,8 @@ class Advertisers:
 
     def take(self) -> dict[str, set[str]]:
         """Return the VIPs that were advertised since the last call, by source address."""
-        masters, self._masters = self._masters, {}
+        masters = self._masters
+        self._masters = {}
         return masters
 
 

@@ -70,7 +70,8 @@ class Relay:
     def close(self) -> Deferred[Any]:
         """Close the port and all connections."""
         self._abort()
-        ports, self._ports = self._ports, []
+        ports = self._ports
+        self._ports = []
         return gatherResults([maybeDeferred(port.stopListening) for port in ports])
 
     def endpoint(self) -> TCP4ClientEndpoint:

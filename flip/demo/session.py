@@ -146,7 +146,8 @@ class _Session:
                 raise DemoFailed(f"{id} had an internal error; see its log.")
 
     def _conclude(self, workspace: Workspace) -> None:
-        failure, outcome = self._failure, self._outcome
+        failure = self._failure
+        outcome = self._outcome
         if failure is None or (outcome.status and isinstance(failure.value, CancelledError)):
             return
         if not isinstance(failure.value, DemoFailed):

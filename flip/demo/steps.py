@@ -304,7 +304,8 @@ class ScenarioRunner:
             await deferLater(self._clock, POLL)
             ran = len(self._cluster.workspace.runs())
             if ran != count:
-                count, since = ran, self._clock.seconds()
+                count = ran
+                since = self._clock.seconds()
             if since - began > ROW_LIMIT:
                 raise DemoFailed("Hooks keep running although no resource needs to move.")
         return count

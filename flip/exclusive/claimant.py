@@ -89,7 +89,8 @@ class Claimant:
             return
         # A grant lasts for the lease that was requested. Shifting the send times by the difference
         # preserves each expiry under the new lease.
-        earlier, self.terms = terms.lease - self.terms.lease, terms
+        earlier = terms.lease - self.terms.lease
+        self.terms = terms
         for batch in self._batches:
             batch.granted = {
                 id: at - earlier for id, at in batch.granted.items() if id in terms.voters
@@ -170,7 +171,8 @@ class Claimant:
 
     def fresh(self) -> list[Numbered]:
         """Return and clear the claims that have not been sent yet; every voter must get them."""
-        fresh, self._fresh = self._fresh, {}
+        fresh = self._fresh
+        self._fresh = {}
         return [(datum, number) for datum in fresh if (number := self.number(datum)) is not None]
 
     def due(self, voter: str, now: float) -> list[Numbered]:
@@ -250,10 +252,13 @@ class Claimant:
 
         :param granted: the granted claims, or None for all claims in the request.
         """
-        request, extension = self._request(voter, nonce), LeaseExtension([], [])
+        request = self._request(voter, nonce)
+        extension = LeaseExtension([], [])
         if request is None:
             return extension
-        claims, sent, quorum = request.claims, request.sent, self.terms.quorum
+        claims = request.claims
+        sent = request.sent
+        quorum = self.terms.quorum
         if granted is not None:
             claims = {datum: number for datum, number in granted if claims.get(datum) == number}
         again = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
@@ -323,7 +328,8 @@ class Claimant:
 
         It is not derived from the deadline, which may stem from different terms.
         """
-        batch, quorum = self._batches.of[datum], self.terms.quorum
+        batch = self._batches.of[datum]
+        quorum = self.terms.quorum
         if len(batch.granted) < quorum:
             return batch.deadline
         return sorted(batch.granted.values())[-quorum] + self.terms.lease
@@ -347,7 +353,9 @@ class Claimant:
                     claims.pop(datum, None)
                 self._requests[nonce] = replace(request, claims=claims)
         for batch in batches:
-            batch.granted, batch.due, batch.deadline = {}, {}, NEVER
+            batch.granted = {}
+            batch.due = {}
+            batch.deadline = NEVER
 
     def grants(self, datum: str) -> Mapping[str, float]:
         """Return the voters that granted the current claim, each with the request's send time."""

@@ -72,7 +72,9 @@ class VoterHoldDown:
         self._revision, self._was_known = config.revision, later or self._known(config.revision)
         if self._name != _name(config):
             self._name, self._began = _name(config), self._clock.seconds()
-            self._complete, self._forced, later = False, True, False
+            self._complete = False
+            self._forced = True
+            later = False
         until = self.until if later else self._began + self._needed(config)
         now = self._clock.seconds()
         self._complete |= later and until <= now
@@ -94,7 +96,9 @@ class VoterHoldDown:
         """Continue the previous run's hold-down, during which this node has granted nothing."""
         if memory.name == self._name and self.until > self._began:
             self.until = max(memory.until, memory.began + self.until - self._began)
-            self._began, self._forced, self._resumed = memory.began, memory.forced, True
+            self._began = memory.began
+            self._forced = memory.forced
+            self._resumed = True
 
     def _needed(self, config: Config) -> float:
         """Return the seconds from the start of the hold-down until all unknown grants expire."""

@@ -36,7 +36,8 @@ from flip.wire.messages import (
 
 # Maximum data points requested again by name at a time: from a responsive voter, and from an
 # unresponsive one.
-BURST, SAMPLE = 1500, 50
+BURST = 1500
+SAMPLE = 50
 SLICE = 150  # data points requested from a voter per event-loop iteration
 TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
 
@@ -128,7 +129,8 @@ class LeaseClient:
 
     def member_changed(self, change: Change) -> None:
         """Note when a voter begins a hold-down, during which it ignores requests (E4)."""
-        before, after = change.record_before, change.record
+        before = change.record_before
+        after = change.record
         if after is not None and reported(after).no_grants:
             same_run = before is not None and before.boot == after.boot
             if not (same_run and reported(before).no_grants):
@@ -148,7 +150,8 @@ class LeaseClient:
         """Send the pending releases and new requests to the voters."""
         now = self._now()
         for name, permit in self.permits.items():
-            over, permit.unsent_releases = permit.unsent_releases, []
+            over = permit.unsent_releases
+            permit.unsent_releases = []
             fresh = permit.claimant.fresh()
             for voter in permit.claimant.terms.voters if over or fresh else ():
                 self._transport.release(voter, name, over)
@@ -175,7 +178,8 @@ class LeaseClient:
             most = SAMPLE if claimant.is_unresponsive(voter, now) else BURST
             whole, named = claimant.renewal(voter, now, most)
         else:
-            whole, named = {}, claimant.due(voter, now)
+            whole = {}
+            named = claimant.due(voter, now)
         if whole:
             self._ask_for_all(name, voter, whole, now)
         self._ask(name, voter, named, now)
@@ -186,7 +190,8 @@ class LeaseClient:
         if claims is not known and claims != known:
             digest = claims_hash(claims)
         self._digests[name] = claims, digest
-        nonce, lease = self._rng.getrandbits(63), claimant.terms.asked_for()
+        nonce = self._rng.getrandbits(63)
+        lease = claimant.terms.asked_for()
         claimant.asked(nonce, voter, claims, now)
         self._transport.send(
             voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest)
@@ -196,7 +201,8 @@ class LeaseClient:
         permit = self.permits.get(answer.system)
         if permit is None:
             return
-        claimant, now = permit.claimant, self._now()
+        claimant = permit.claimant
+        now = self._now()
         claimant.heard(sender, answer.nonce)
         if answer.same:
             self._extended(answer.system, claimant.answered(sender, answer.nonce, None, now))
@@ -211,7 +217,8 @@ class LeaseClient:
         if len(points) > SLICE:
             self._unasked.setdefault((name, voter), {}).update(points[SLICE:])
             self._timers.by(now, self._ask_for_more)
-        claimant, digest = self.permits[name].claimant, self._hashes[name]
+        claimant = self.permits[name].claimant
+        digest = self._hashes[name]
         lease = claimant.terms.asked_for()
         for some in self._transport.split(
             points[:SLICE], GrantRequest(0, 0, 0, name, digest, lease, ())
@@ -221,7 +228,9 @@ class LeaseClient:
             self._transport.send(voter, GrantRequest(0, 0, nonce, name, digest, lease, some))
 
     def _ask_for_more(self) -> None:
-        now, unasked, self._unasked = self._now(), self._unasked, {}
+        now = self._now()
+        unasked = self._unasked
+        self._unasked = {}
         for (name, voter), claims in unasked.items():
             permit = self.permits.get(name)
             if permit is not None and voter in permit.claimant.terms.voters:
@@ -325,5 +334,6 @@ class ClockJumpDetector:
     def check(self) -> float:
         """Return the wall clock's jump in seconds since the last call, or 0 within `TOLERANCE`."""
         apart = self._wall() - self._seconds()
-        step, self._apart = apart - self._apart, apart
+        step = apart - self._apart
+        self._apart = apart
         return step if abs(step) > TOLERANCE else 0.0

@@ -87,7 +87,8 @@ class LeasePermit:
     def arm(self, data: Collection[str]) -> None:
         """Send the guard the new deadline for the started data points of a batch."""
         first = next(iter(data))
-        at, downs = self.claimant.deadline(first), self._downs
+        at = self.claimant.deadline(first)
+        downs = self._downs
         if len(data) < self.claimant.count:
             downs = {datum: downs[datum] for datum in data if datum in downs}
         if at is not None and downs:
@@ -115,7 +116,8 @@ class LeasePermit:
 
     def _explain(self, datum: str) -> str:
         """Describe why a lease lapsed; return "" after a forfeit, which is reported separately."""
-        now, terms = self._seconds(), self.claimant.terms
+        now = self._seconds()
+        terms = self.claimant.terms
         answers = self.claimant.grants(datum)
         if len(answers) < terms.quorum:
             return ""

@@ -100,7 +100,8 @@ class LeaseServer:
             self._persist({}).addCallback(self._answer_polls)
 
     def _answer_polls(self, durable: bool) -> None:
-        polls, self._polls = self._polls, {}
+        polls = self._polls
+        self._polls = {}
         if durable:
             for (owner, system), nonce in polls.items():
                 self._transport.send(owner, CanGrant(0, 0, nonce, system))

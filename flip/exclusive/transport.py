@@ -84,7 +84,8 @@ class LeaseTransport:
             size = len(encode((datum, LARGEST_NUMBER)))
             if chunk and size > left:
                 yield tuple(chunk)
-                chunk, left = [], room
+                chunk = []
+                left = room
             chunk.append((datum, number))
             left -= size
         if chunk:

@@ -212,7 +212,8 @@ class Voter:
         """Return the `outgoing` claims that a request may renew, whatever the configuration."""
         if not self._outgoing or not self.outgoing(now):
             return set()
-        name, grants = request.system, self._store.grants()
+        name = request.system
+        grants = self._store.grants()
         return {
             (point[1], one.number)
             for point, one in self._outgoing.items()
@@ -274,7 +275,8 @@ class Voter:
 
     def request(self, sender: str, request: GrantRequest, now: float) -> Reply | None:
         """Grant, renew or refuse each claim; return None if the request must be ignored."""
-        name, prolonged = request.system, self.prolonged(sender, request, now)
+        name = request.system
+        prolonged = self.prolonged(sender, request, now)
         admitted = self._admits(sender, request)
         if self.abstains(now) or not (admitted or prolonged):
             return None

@@ -140,7 +140,8 @@ class GuardCore:
         :param last_line: the last line of the hook's output.
         """
         running = self._running[number]
-        why, step = running.escalation.verdict or failure, running.step
+        why = running.escalation.verdict or failure
+        step = running.step
         running.group_call.ended(None if why is None else failed(step, why, last_line))
         self._lock.ended((step.system, step.datum))
         self._proceed(running)
@@ -249,7 +250,9 @@ class GuardCore:
                 self._force_release(point, state, PASSED)  # otherwise that `down`'s result decides
 
     def _force_release(self, point: Point, state: GuardedPoint, why: str) -> None:
-        state.at, state.release_cause, state.failures = None, why, 0
+        state.at = None
+        state.release_cause = why
+        state.failures = 0
         self._report(ForcedRelease(point, ReleaseStage.BEGAN, why))
         self._refuse(state, why)
         self._kill_alive(state, why)
@@ -268,7 +271,8 @@ class GuardCore:
             self._report(Ended(order.number, f"{order.call.hook.name}: {why}", 0.0))
 
     def _escalate(self, running: RunningCall) -> None:
-        signal, step = running.escalate(self._clock()), running.step
+        signal = running.escalate(self._clock())
+        step = running.step
         if signal is not None:
             self._hooks.signal(running.number, signal)
         else:
@@ -370,7 +374,8 @@ class GuardCore:
         return None
 
     def _finish(self, running: RunningCall, reason: str | None) -> None:
-        call, now = running.call, self._clock()
+        call = running.call
+        now = self._clock()
         point = call.system, call.datum
         state = self._points[point]
         del self._running[running.number]

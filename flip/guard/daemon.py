@@ -218,7 +218,8 @@ class RemoteGuard:
         self._timers.stop()
         self._stand_in()  # the last release may have left the device to be disarmed
         self._fallback.drop_queued()
-        active, self._active = self._active, None
+        active = self._active
+        self._active = None
         self._dismiss_standby()
         return succeed(None) if active is None else active.link.close()
 
@@ -256,7 +257,8 @@ class RemoteGuard:
 
     def _stand_in(self) -> None:
         """Take the watchdog device from a guard that does not respond, before it expires."""
-        active, fencing = self._active, self.fencing
+        active = self._active
+        fencing = self.fencing
         if active is None or not active.ready or active.dismissed:
             self._fallback.stand_in()
         elif fencing is not None and active.ping_age >= fencing.timeout / 3 and fencing.armed:
@@ -304,7 +306,8 @@ class RemoteGuard:
 
     def _check(self) -> None:
         """Check for a missing or unresponsive guard, and run the releases that cannot wait."""
-        active, now = self._active, self._clock.seconds()
+        active = self._active
+        now = self._clock.seconds()
         if active is not None:
             active.update_ping_age(CHECK_INTERVAL)
             if active.ready and active.ping_age < PATIENCE:
@@ -352,7 +355,8 @@ class RemoteGuard:
             call_each(self._absence_observers, True)
 
     def _end_absence(self) -> None:
-        missing, self._missing = self._missing, 0.0
+        missing = self._missing
+        self._missing = 0.0
         if missing >= ABSENCE:
             call_each(self._absence_observers, False)
 
@@ -371,7 +375,8 @@ class RemoteGuard:
 
     def _promote_standby(self) -> None:
         """Promote the standby after the active guard has died."""
-        self._active, self._standby = self._standby, None
+        self._active = self._standby
+        self._standby = None
         self._resend_orders()
 
     def _resend_orders(self) -> None:

@@ -21,7 +21,8 @@ ALIAS = 10, 130  # the device number of /dev/watchdog, which stands for watchdog
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 OTHER_DRIVER = "if its driver is ipmi_watchdog, set watchdog_device to a different device"
 
-INFO, NUMBER = struct.Struct("II32s"), struct.Struct("i")
+INFO = struct.Struct("II32s")
+NUMBER = struct.Struct("i")
 MAGIC_CLOSE, DISABLE = 0x0100, 0x0001  # WDIOF_MAGICCLOSE and WDIOS_DISABLECARD
 
 
@@ -32,8 +33,10 @@ def _request(number: int, size: int, *, writes: bool = False) -> int:
     return read | (write if writes else 0) | size << 16 | ord("W") << 8 | number
 
 
-GET_SUPPORT, SET_OPTIONS = _request(0, INFO.size), _request(4, NUMBER.size)
-SET_TIMEOUT, GET_TIMEOUT = _request(6, NUMBER.size, writes=True), _request(7, NUMBER.size)
+GET_SUPPORT = _request(0, INFO.size)
+SET_OPTIONS = _request(4, NUMBER.size)
+SET_TIMEOUT = _request(6, NUMBER.size, writes=True)
+GET_TIMEOUT = _request(7, NUMBER.size)
 
 
 def device_path(configured: str | None, environ: Mapping[str, str]) -> str:
@@ -137,7 +140,8 @@ class LinuxWatchdog:
                 self._ask(SET_OPTIONS, DISABLE)
             with suppress(OSError):
                 os.write(self._fd, b"V")
-        fd, self._fd = self._fd, -1
+        fd = self._fd
+        self._fd = -1
         with suppress(OSError):
             os.close(fd)
 

@@ -94,7 +94,9 @@ class DeviceKeeper:
     def use(self, path: str | None, timeout: int) -> None:
         """Set the device for the next arming, or None, and the `wanted_timeout` in seconds."""
         if (path, timeout) != (self._path, self._wanted):
-            self._path, self._wanted, self._next_attempt = path, timeout, -math.inf
+            self._path = path
+            self._wanted = timeout
+            self._next_attempt = -math.inf
 
     def retire(self) -> None:
         """Stop inspecting and trying the device, because nothing more will be acquired."""
@@ -182,7 +184,9 @@ class DeviceKeeper:
         if self._open:
             self._close()
         self._active.clear()
-        self._recorded, self._informed, self._current = None, True, False
+        self._recorded = None
+        self._informed = True
+        self._current = False
 
     def _deactivate(self, point: Point) -> None:
         if point in self._active:
@@ -255,14 +259,17 @@ class DeviceKeeper:
             if not found.active:
                 self._erase()
             raise
-        self._open, self._timeout, self._next_attempt = True, found.timeout, -math.inf
+        self._open = True
+        self._timeout = found.timeout
+        self._next_attempt = -math.inf
         if not found.active:
             self._set_timeout(path)
         self._feed()
 
     def _tend(self) -> None:
         assert self._recorded is not None
-        path, now = self._recorded.path, self._clock()
+        path = self._recorded.path
+        now = self._clock()
         if not self._active:
             return
         if not self._allows(self._timeout, self._active):
@@ -287,7 +294,8 @@ class DeviceKeeper:
     def _feed(self) -> None:
         now = self._clock()
         self._device.feed()
-        self._fed, self._problem = now, None
+        self._fed = now
+        self._problem = None
 
     def _close(self) -> None:
         self._open = False

@@ -83,7 +83,8 @@ class Fencing:
 
     def switch(self, configured: str | None, leases: Mapping[str, float]) -> None:
         """Apply a configuration: `watchdog_device`, and the lease of each fenced system."""
-        before, self._leases = self.path, leases
+        before = self.path
+        self._leases = leases
         self._configured = configured
         self.path = self._locate(configured) if leases else None
         if leases:

@@ -64,7 +64,8 @@ class ForkedHooks:
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
         """Start a hook and return its pid; see `HookStarter.start`."""
-        words, environ = arguments(call), environment(call, self._environ)
+        words = arguments(call)
+        environ = environment(call, self._environ)
         opened: list[int] = []
         everything = signal.valid_signals()
         # Block signals so that the child never runs the guard's handlers.

@@ -92,7 +92,8 @@ class GuardHandle:
             self._ping_deferred = True
             return
         self._ping_number += 1
-        self.awaiting_pong, self._ping_deferred = True, False
+        self.awaiting_pong = True
+        self._ping_deferred = False
         self.ping_age, self._checked = 0.0, self._clock.seconds()
         self.link.send(GuardPing(self._ping_number))
 
@@ -116,6 +117,8 @@ class GuardHandle:
         """Record the response to a ping, and send a deferred ping if there is one."""
         if not self.awaiting_pong or number != self._ping_number:
             return
-        self.awaiting_pong, self.ping_age, self.ready = False, 0.0, True
+        self.awaiting_pong = False
+        self.ping_age = 0.0
+        self.ready = True
         if self._ping_deferred:
             self.ping()

@@ -101,7 +101,8 @@ class ProcessLink(LineOnlyReceiver):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._lost()
         if self._closing is not None:
-            closing, self._closing = self._closing, None
+            closing = self._closing
+            self._closing = None
             closing.callback(None)
 
     def reapProcess(self) -> None:

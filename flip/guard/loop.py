@@ -204,7 +204,8 @@ class Loop:
         reader, writer = socket.socketpair()
         for end in (reader, writer):
             end.setblocking(False)
-        self._wakeup_reader, self._wakeup_writer = reader, writer
+        self._wakeup_reader = reader
+        self._wakeup_writer = writer
         signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
         for number in (signal.SIGCHLD, DAEMON_DIED, *ENDING):
             signal.signal(number, lambda *_: None)

@@ -82,7 +82,8 @@ class LockWaiter:
         self._next_attempt = now + POLL
         left = self._lock.take()
         if left is not None:
-            self.held, self._waiting_since = True, None
+            self.held = True
+            self._waiting_since = None
             # Cap the recorded times, which may come from the clock of an earlier boot.
             latest = now + max(self.longest, LONGEST) + EVICTION
             self._orphans = {

@@ -22,7 +22,8 @@ FIRST_POLL, LONGEST_POLL = 0.01, 0.25  # seconds between two queries while a uni
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 # While its interface exists, `flip cutover` lists the units that stay with this host's VIPs.
-CUTOVER, SPARED = "/sys/class/net/flip-cutover", "/run/flip-cutover.units"
+CUTOVER = "/sys/class/net/flip-cutover"
+SPARED = "/run/flip-cutover.units"
 UNKNOWN_COUNT = str(2**64 - 1)
 # An automount is left out, because its stop unmounts a file system that may still be in use.
 TRIGGER_TYPES = (".socket", ".timer", ".path", ".target")
@@ -118,7 +119,8 @@ class Unit:
     @property
     def populated(self) -> bool:
         """True if processes remain in the unit's control group."""
-        tasks, group = self["TasksCurrent"], self["ControlGroup"]
+        tasks = self["TasksCurrent"]
+        group = self["ControlGroup"]
         if tasks.isdigit() and tasks != UNKNOWN_COUNT:
             return tasks != "0"
         for root in CGROUPS if group else ():
@@ -249,7 +251,8 @@ def _await_stop(name: str) -> tuple[int, str]:
 
     After a refusal, wait only while a stop is running. A queued job may be waiting for flip's exit.
     """
-    names, delay = [name, *show([name])[0].parts, ORDERING_TARGET], FIRST_POLL
+    names = [name, *show([name])[0].parts, ORDERING_TARGET]
+    delay = FIRST_POLL
     result = systemctl("stop", "--no-block", "--", name)
     while True:
         *units, target = show(names)

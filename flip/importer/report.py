@@ -91,7 +91,8 @@ def heading(note: ReportNote) -> str:
 
 
 def _paragraph(lead: str, note: ReportNote, width: int) -> Iterator[str]:
-    title, indent = heading(note), " " * len(lead)
+    title = heading(note)
+    indent = " " * len(lead)
     for text, start in ((title[:1].upper() + title[1:], lead), (note.text, indent)):
         yield from textwrap.wrap(
             escape_line(text),

@@ -151,7 +151,8 @@ class _Reader:
     def _examine(
         self, source: Source, at: int, command: SimpleCommand, variables: dict[str, str]
     ) -> None:
-        place, privileged = source.place(source.statements[at]), self.found.privileged
+        place = source.place(source.statements[at])
+        privileged = self.found.privileged
         privileged += (f"{place} {problem}" for problem in _file_problems(command))
         wrappers, words = _unwrapped(command.words)
         if "sudo" in wrappers and not script_control.is_named(" ".join(words)):
@@ -195,7 +196,8 @@ class _Reader:
 
         :param is_run: whether it needs the permission to execute, and not only to read.
         """
-        path, found = _locate(caller, program), self.found
+        path = _locate(caller, program)
+        found = self.found
         if path and (reason := why_closed(path, os.R_OK | (os.X_OK if is_run else 0))):
             found.closed.append(f"it cannot run {path}, because {reason}")
         if path and os.path.isfile(path) and os.access(path, os.R_OK):
@@ -252,7 +254,8 @@ def _assign(statement: Statement, first: SimpleCommand, variables: dict[str, str
 
 def _unwrapped(words: Sequence[str]) -> tuple[list[str], Sequence[str]]:
     """Split a command into the names of the programs that only run another, and the rest."""
-    wrappers, at = [], 0
+    wrappers = []
+    at = 0
     for at, word in enumerate([*words, ""]):
         if shell.inline_script(words[at : at + 3]) is not None:
             break
@@ -342,7 +345,8 @@ def why_closed(path: str, access: int = os.R_OK | os.X_OK) -> str | None:
     try:
         real = Path(os.path.realpath(path))
         for part in (*reversed(real.parents), real):
-            found, wanted = part.stat(), access if part == real else os.X_OK
+            found = part.stat()
+            wanted = access if part == real else os.X_OK
             shift = 6 if found.st_uid == uid else 3 if found.st_gid == gid else 0
             if found.st_mode >> shift & wanted != wanted:
                 subject = "its mode" if part == real else f"the mode of {part}"

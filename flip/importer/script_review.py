@@ -76,7 +76,9 @@ class Mention:
 
     def remedy(self, status: int) -> str:
         """Return the edit that makes the script exit here under flip, but not under keepalived."""
-        source, statement, place = self.source, self.statement, self.place
+        source = self.source
+        statement = self.statement
+        place = self.place
         if source.path is None:
             weight = ", and remove its weight" if status else ""
             return f"Replace that with 'exit {status}' in a copy of the file{weight}"
@@ -178,7 +180,8 @@ def _passes_on(code: Sequence[Statement], at: int, keywords: tuple[str, ...]) ->
 
     :param keywords: those in front of the statement, or of the subshell that it ends.
     """
-    statement, rest = code[at], code[at + 1 : at + _NEAR]
+    statement = code[at]
+    rest = code[at + 1 : at + _NEAR]
     if statement.text.startswith("exec ") or _fails([statement, *rest]):
         return True
     if statement.is_piped:

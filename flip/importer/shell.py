@@ -84,7 +84,8 @@ class Statement:
         for token in tokens:
             if token == "|":
                 yield SimpleCommand(tuple(words), tuple(outputs))
-                words, outputs = [], []
+                words = []
+                outputs = []
             elif _REDIRECTION.fullmatch(token):
                 if not _SILENT.fullmatch(target := unquoted(next(tokens, ""))):
                     outputs.append(target)
@@ -129,14 +130,16 @@ def expanded(word: str, variables: Mapping[str, str]) -> str:
 
 def _lines(script: str) -> Iterator[tuple[int, str]]:
     """Yield the numbered lines, with continuations joined, and without the input of programs."""
-    lines, pending = script.split("\n"), ""
+    lines = script.split("\n")
+    pending = ""
     last = {line.strip(): number for number, line in enumerate(lines, 1)}
     delimiter = None
     for number, line in enumerate(lines, 1):
         if delimiter is not None:
             delimiter = None if line.strip() == delimiter else delimiter
             continue
-        line, pending = (pending + line)[:LONGEST_LINE], ""
+        line = (pending + line)[:LONGEST_LINE]
+        pending = ""
         continues = line.endswith("\\") or re.search(r"(?<!\|)\|$", line.rstrip())
         if continues and not line.lstrip().startswith("#"):
             pending = line.removesuffix("\\")
@@ -157,7 +160,8 @@ def statements(script: str) -> list[Statement]:
             text = found["text"].strip()
             while closed := _SUBSHELL_END.fullmatch(text):
                 result.append(Statement(number, keywords, closed[1].strip(), ";"))
-                keywords, text = (")",), closed[2].strip()
+                keywords = (")",)
+                text = closed[2].strip()
             if keywords or text or end == ";;":
                 result.append(Statement(number, keywords, text, end))
     return result

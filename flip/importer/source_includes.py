@@ -82,7 +82,8 @@ class IncludeFinder:
             text = waiting.pop()
             self._count(location)
             if braces := _INNERMOST_BRACES.search(text):
-                before, after = text[: braces.start()], text[braces.end() :]
+                before = text[: braces.start()]
+                after = text[braces.end() :]
                 waiting += [before + choice + after for choice in reversed(braces[1].split(","))]
             else:
                 finished.append(text)

@@ -200,7 +200,8 @@ class Preprocessor:
 
     def _conditional(self, location: Location, condition: re.Match[str]) -> str:
         """Return the rest of a conditional line if it applies to this host, or else nothing."""
-        host, rest = condition["host"], condition["rest"]
+        host = condition["host"]
+        rest = condition["rest"]
         if host:
             self.hosts[host] = None
         if (host == self._host) != bool(condition["negated"]):
@@ -365,7 +366,8 @@ def _sequence_rounds(
 ) -> Iterable[dict[str, str]] | None:
     match [_integer(bound.strip()) for bound in bounds.split(",")]:
         case [int(end)]:
-            start, step = (-1 if end < 0 else 1), (-1 if end < 1 else 1)
+            start = -1 if end < 0 else 1
+            step = -1 if end < 1 else 1
         case [int(start), int(end)]:
             step = 1 if start <= end else -1
         case [int(start), int(step), int(end)] if step and (end - start) * step >= 0:

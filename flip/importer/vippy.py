@@ -423,7 +423,8 @@ class _Reader:
         items = group.value if isinstance(group.value, list) else []
         preferred = None
         if items and isinstance(items[0].value, str):
-            preferred, items = items[0].value, items[1:]
+            preferred = items[0].value
+            items = items[1:]
         if not items:
             self._refuse(group, f"expected a group with at least one address, such as [{_VIP}]")
             return None
@@ -433,7 +434,8 @@ class _Reader:
         if not isinstance(item.value, dict) or "ip" not in item.value:
             self._refuse(item, f"expected an address such as {_VIP}")
             return None
-        ip, interface = item.value["ip"], item.value.get("interface", self._absent)
+        ip = item.value["ip"]
+        interface = item.value.get("interface", self._absent)
         try:
             address = ip_interface(str(ip.value))
         except ValueError:

@@ -134,7 +134,8 @@ class _Parser:
                 raise self._unexpected(f"a comma or {closing}")
 
     def _take(self) -> _Token:
-        token, self._next = self._next, next(self._tokens)
+        token = self._next
+        self._next = next(self._tokens)
         return token
 
     def _accept(self, symbol: str) -> bool:

@@ -17,7 +17,8 @@ from flip.journal import wal
 from flip.service_files import make_directory, open_file
 
 BUSY_TIMEOUT = 1.0  # seconds for which another SQLite client may delay a transaction
-REGISTER, AGREEMENT = "register.json", "agreement.json"
+REGISTER = "register.json"
+AGREEMENT = "agreement.json"
 LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
 HEADROOM = 64 * 1024  # free bytes that a running node needs to open the database again
 

@@ -113,7 +113,8 @@ class GrantStore:
             self._report(f"cannot read the grant store ({error})")
             return
         self.voter, self.drained = known.voter, set(known.drained)
-        self.drain_scope, self.roles = known.drain_scope, known.roles
+        self.drain_scope = known.drain_scope
+        self.roles = known.roles
         self._enter({(system, datum): grant for system, datum, grant in known.grants})
 
     def _read(self, drained: Collection[str]) -> _File:
@@ -302,7 +303,8 @@ class GroupCommit(Generic[T]):
 
     def _begin(self) -> None:
         # Later callers wait for the next write.
-        served, self._next = self._next, []
+        served = self._next
+        self._next = []
         self._since = self._now()
         # Starting the thread can fail, too.
         maybeDeferred(self._in_thread, self._prepare()).addBoth(self._end, served)

@@ -70,7 +70,8 @@ def move(source: Path, target: Path, mark: str) -> None:
     directory.lock()
     with ExitStack() as stack:
         stack.callback(directory.unlock)
-        incoming, aside = target / f"incoming-{mark}", target / f"replaced-{mark}"
+        incoming = target / f"incoming-{mark}"
+        aside = target / f"replaced-{mark}"
         make_directory(incoming)
         stack.callback(shutil.rmtree, incoming, ignore_errors=True)
         names = state_files(source)

@@ -71,7 +71,8 @@ class _Log:
     def __init__(self, fd: int) -> None:
         self._fd = fd
         status = os.fstat(fd)
-        self.size, self.written = status.st_size, status.st_mtime
+        self.size = status.st_size
+        self.written = status.st_mtime
         self._header = os.pread(fd, HEADER, 0)
 
     def has_rest(self, accepted: int) -> bool:

@@ -324,7 +324,8 @@ class Writer:
         )
 
     def _wake_waiting(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for deferred in waiting:
             deferred.callback(None)
 

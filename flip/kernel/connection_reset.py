@@ -55,7 +55,8 @@ class ConnectionResetter:
         :raises AddressError: netlink is unavailable.
         """
         leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
-        ips, deadline = [address.ip for address in leaving], self._table.now() + TIME_LIMIT
+        ips = [address.ip for address in leaving]
+        deadline = self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
         links = {(one.ip, self._table.links[one.interface].number) for one in leaving}
         while listed := self._connections.to(ips, handled):
@@ -113,7 +114,8 @@ class ConnectionResetter:
 
     def _stop_receiving_requests(self, address: Address, batch: set[Hashable]) -> list[Request]:
         """Return the requests that stop an address from receiving packets."""
-        link, packed = self._table.links[address.interface], pack(address.ip)
+        link = self._table.links[address.interface]
+        packed = pack(address.ip)
         # The IP may be on other links too, and a VRF has its own local routes.
         place = {INTERFACE: link.number, TABLE: link.table or None}
         route = route_payload(

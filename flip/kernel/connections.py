@@ -39,7 +39,8 @@ CLOSED = {0, errno.ENOENT, errno.ESTALE}  # results that leave no connection to 
 
 # TCPDIAG_GETSOCK and SOCK_DESTROY. The former dumps both address families in one pass, which
 # matters because the kernel takes 2 to 4 ms to scan its socket table.
-DESCRIBE, DESTROY = 18, 21
+DESCRIBE = 18
+DESTROY = 21
 WANTED = struct.Struct("=4x48xII")  # any family and identity; states
 ABOUT = struct.Struct("=BB6x48s")  # family, protocol, identity
 DESCRIBED = struct.Struct("=BxBx48s")  # family, timer, identity
@@ -57,7 +58,8 @@ STATES = 1 << 1 | 1 << 3 | 1 << 4 | 1 << 5 | 1 << 8
 # The kernel filters sockets with a bytecode program.
 PROGRAM = 1  # INET_DIAG_REQ_BYTECODE
 STEP = struct.Struct("=BBH")  # opcode, jump offset if true, jump offset if false
-JUMP, OWN_ADDRESS_IS = 1, 7
+JUMP = 1
+OWN_ADDRESS_IS = 7
 HOST = struct.Struct("=BBxxi")  # family, prefix length, port; the address follows
 ANY_PORT = -1
 

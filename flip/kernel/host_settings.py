@@ -135,13 +135,15 @@ def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str |
 
 def _of_virtual_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
     """Judge VIPs on a macvlan. As without one, a /32 outside the link's subnets may be routed."""
-    ignore, filters = read(4, "all", "arp_ignore") or 0, read(4, "all", "arp_filter")
+    ignore = read(4, "all", "arp_ignore") or 0
+    filters = read(4, "all", "arp_filter")
     if _answers_for_all(_greater(read, vips.interface, "arp_ignore")) and _answers_for_all(ignore):
         return None  # the parent answers if the macvlan does not; see `flaw`
     if ignore not in (OWN_SUBNET, NEVER) and not filters:
         return None
     addresses = vips.of(4)
-    of_parent, of_macvlan = set(_within(addresses, own)), set(_within(addresses, addresses))
+    of_parent = set(_within(addresses, own))
+    of_macvlan = set(_within(addresses, addresses))
     if ignore == NEVER and (of_parent or of_macvlan):
         return _because("does not answer ARP", "arp_ignore", ignore)
     if ignore == OWN_SUBNET and of_parent - of_macvlan:

@@ -428,7 +428,8 @@ def is_copy(address: Address, interface: str, links: Mapping[str, Link]) -> bool
     """
     if address.interface == interface or not is_link_local(address.ip):
         return True
-    one, other = links.get(address.interface), links.get(interface)
+    one = links.get(address.interface)
+    other = links.get(interface)
     if one is None or other is None:
         return False
     return (one.lower or one.number) == (other.lower or other.number)

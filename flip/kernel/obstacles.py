@@ -49,7 +49,8 @@ def _of_interface(table: Table, vips: InterfaceVips) -> str | None:
 
 
 def _of_macvlan(table: Table, macvlan: Macvlan) -> str | None:
-    parent, link = table.links[macvlan.parent], table.links.get(macvlan.name)
+    parent = table.links[macvlan.parent]
+    link = table.links.get(macvlan.name)
     if link is not None:
         return None if link.lower is not None else f"the name {link.name} is taken"
     if len(parent.mac) != len(BROADCAST) or not any(parent.mac):

@@ -17,13 +17,22 @@ from flip.kernel.interface import PROTOCOL
 from flip.kernel.netlink.route_messages import DELETE_RULE, NEW_RULE
 from flip.kernel.netlink.rtnetlink import REPEATED
 
-NETLINK_ROUTE, NETLINK_SOCK_DIAG, NETLINK_NETFILTER = 0, 4, 12
-SOL_NETLINK, NETLINK_CAP_ACK, NETLINK_EXT_ACK = 270, 10, 11
-SO_PRIORITY, SO_ATTACH_FILTER, SO_SNDBUFFORCE, SO_RCVBUFFORCE = 12, 26, 32, 33
+NETLINK_ROUTE = 0
+NETLINK_SOCK_DIAG = 4
+NETLINK_NETFILTER = 12
+SOL_NETLINK = 270
+NETLINK_CAP_ACK = 10
+NETLINK_EXT_ACK = 11
+SO_PRIORITY = 12
+SO_ATTACH_FILTER = 26
+SO_SNDBUFFORCE = 32
+SO_RCVBUFFORCE = 33
 INTERNETWORK_CONTROL = 6  # the socket priority that corresponds to CS6 on a VLAN or in a qdisc
 NETLINK_GET_STRICT_CHK = 12
 HOST_PROTOCOLS = (2, 3, 4, 16)  # route protocols: kernel, boot, static, dhcp
-ICMPV6_FILTER, IPV6_RECVPKTINFO, IPV6_RECVHOPLIMIT = 1, 49, 51
+ICMPV6_FILTER = 1
+IPV6_RECVPKTINFO = 49
+IPV6_RECVHOPLIMIT = 51
 
 # The kernel drops notifications and frames when the receive buffer is full. This size holds about
 # 10,000 (measured), to cover a stall of this process.
@@ -196,7 +205,8 @@ def listen_to_arp(
     :param tokens: also receive the probes that carry a token.
     """
     sender, target = 14 + 14, 14 + 24  # offsets of the IPv4 addresses, with the Ethernet header
-    accept, drop = (GIVE, 0, 0, WHOLE), (GIVE, 0, 0, 0)
+    accept = (GIVE, 0, 0, WHOLE)
+    drop = (GIVE, 0, 0, 0)
     not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, 1, 0), drop]
     if tokens:
         # A load beyond the end of a frame drops it, which is right for any other probe.

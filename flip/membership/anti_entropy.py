@@ -101,10 +101,8 @@ class AntiEntropy:
             if self._exchanges.busy and self._now - self._began < self._pause:
                 return
             self._continue_initial_sync()
-        replies, patience = (
-            self._quorum_tracker.last_direct_reply,
-            2 * self._config.current.gossip_interval,
-        )
+        replies = self._quorum_tracker.last_direct_reply
+        patience = 2 * self._config.current.gossip_interval
         overdue = [
             (since, peer)
             for peer, since in self._digests.differing.items()

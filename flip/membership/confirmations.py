@@ -112,7 +112,8 @@ class Confirmations:
                 self._roster.merge((Update(id, accused=accused, voters=(OPERATOR,)),), PREVIOUS_RUN)
 
     def _changed(self, change: Change) -> None:
-        confirmation, record = self._confirmations.get(change.member), change.record
+        confirmation = self._confirmations.get(change.member)
+        record = change.record
         if confirmation is None:
             return
         if OPERATOR in change.votes:

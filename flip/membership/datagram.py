@@ -193,15 +193,19 @@ class GossipProtocol(DatagramProtocol):
             self._seal.renumber()
 
     def ping(self, peer: str, nonce: int, response: int = 0) -> None:
-        piggyback, digest = self._piggyback(peer), self._roster.digest
+        piggyback = self._piggyback(peer)
+        digest = self._roster.digest
         self._write(peer, Ping(self._own.incarnation, digest, nonce, piggyback, response))
 
     def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
-        piggyback, own, digest = self._piggyback(peer), self._own.incarnation, self._roster.digest
+        piggyback = self._piggyback(peer)
+        own = self._own.incarnation
+        digest = self._roster.digest
         self._write(peer, Ack(own, digest, nonce, target, incarnation, piggyback, challenge))
 
     def ping_req(self, peer: str, nonce: int, target: str) -> None:
-        piggyback, digest = self._piggyback(peer), self._roster.digest
+        piggyback = self._piggyback(peer)
+        digest = self._roster.digest
         self._write(peer, PingReq(self._own.incarnation, digest, nonce, target, piggyback))
 
     def nack(self, peer: str, nonce: int) -> None:
@@ -221,7 +225,8 @@ class GossipProtocol(DatagramProtocol):
         """
         if peer not in self._roster:
             return
-        message.incarnation, message.digest = self._own.incarnation, self._roster.digest
+        message.incarnation = self._own.incarnation
+        message.digest = self._roster.digest
         size = len(encode(message)) + 2  # a longer array has a longer header
         message.updates = self._piggyback(peer, max(0, size - self._largest))
         self._write(peer, message)

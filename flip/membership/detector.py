@@ -72,7 +72,9 @@ class RestartGrace:
 
     def learn(self, change: Change) -> None:
         """Apply a change of a peer's record or state."""
-        member, record, before = change.member, change.record, change.record_before
+        member = change.member
+        record = change.record
+        before = change.record_before
         if self._timers.stopped or record is None:
             return
         if record.restart != RestartState.RESTARTING or change.state is not State.ALIVE:
@@ -308,7 +310,8 @@ class Detector:
 
     def pinged_by(self, id: str, response: int = 0) -> int:
         """Handle a ping; return the challenge for its ack, or 0 for none."""
-        others, rounds = self._roster.others, self._rounds
+        others = self._roster.others
+        rounds = self._rounds
         per_round = self._config.current.ping_per_interval
         if id != rounds.predecessor or len(others) > per_round or not rounds.running:
             return 0
@@ -408,7 +411,8 @@ class Detector:
             return  # the ack is probably queued here
         if not self._roster.present(probe.target):
             return  # already down by quorum: the member has to respond directly to return
-        absent, reachable = self._roster.absent, self._quorum_tracker.reachable
+        absent = self._roster.absent
+        reachable = self._quorum_tracker.reachable
         able = [
             id
             for id in self._roster.others
@@ -474,7 +478,8 @@ class Detector:
     def _candidates(self) -> list[str]:
         """Return the members worth sweeping: not seen recently, and not being probed."""
         recently = self._clock.seconds() - self._timeout / 3
-        left, last_direct_reply = self._roster.left, self._quorum_tracker.last_direct_reply
+        left = self._roster.left
+        last_direct_reply = self._quorum_tracker.last_direct_reply
         return [
             id
             for id in self._roster.others
@@ -493,7 +498,8 @@ class Detector:
         accused = change.new_votes - {self._roster.me} and self._roster.me not in change.votes
         if accused and self._load.follows(change.member):
             self._reprobe(change.member)
-        record, before = change.record, change.record_before
+        record = change.record
+        before = change.record_before
         risen = record is not None and (before is None or record.incarnation > before.incarnation)
         if risen and self._quorum_tracker.reachable.get(change.member) is False:
             # A restart is not a refutation, and other peers may well learn of it first.
@@ -515,7 +521,8 @@ class Detector:
         once per `timeout`, or a member that keeps raising its incarnation would never get a
         verdict.
         """
-        running, now = self._probes.get(id), self._clock.seconds()
+        running = self._probes.get(id)
+        now = self._clock.seconds()
         if running is None or running.accused == self._roster[id].incarnation:
             self.probe_soon((id,))
         elif now - self._reprobed.get(id, -self._timeout) >= self._timeout:
@@ -552,6 +559,7 @@ def rotation(config: Config) -> float:
     This is R in docs/internals/failure-detection.md. A member may be first in one round and last in
     the next, 2 (n - 1) - 1 probes later, at `ping_per_interval` probes per step.
     """
-    others, step = len(config.servers) - 1, config.ping_per_interval
+    others = len(config.servers) - 1
+    step = config.ping_per_interval
     steps = 1 if others <= step else math.ceil((2 * others - 1) / step)
     return steps * config.gossip_interval

@@ -114,7 +114,8 @@ class Dissemination:
         queued = tuple(self._sent)
         for id in reversed(queued):
             yield id, True
-        me, others = self._roster.me, self._roster.others
+        me = self._roster.me
+        others = self._roster.others
         if not differs or (queued and len(others) > SMALL):
             return  # in a large cluster, the queued updates are probably what the peer lacks
         yielded = set(queued)
@@ -142,7 +143,8 @@ class Dissemination:
 
     def _reduced(self, update: Update) -> tuple[Update, int]:
         """Compress or omit the claims of an update if it is too large; return it with its size."""
-        fitting, size = update, len(encode(update))
+        fitting = update
+        size = len(encode(update))
         if size > self._room and update.claims:
             fitting = replace(update, claims=deflated(update.claims))
             size = len(encode(fitting))

@@ -166,7 +166,8 @@ class Exchange:
     def _ping_received(self, sender: str, ping: Ping) -> None:
         if self._quorum_tracker.reachable.get(sender) is False:
             self._protocol.renumber()
-        me, challenge = self._roster.me, self._pinged(sender, ping.response)
+        me = self._roster.me
+        challenge = self._pinged(sender, ping.response)
         self._protocol.ack(sender, ping.nonce, me, self._roster[me].incarnation, challenge)
         if not self._quorum_tracker.reachable.get(sender):
             self._heard_from(sender)

@@ -130,7 +130,8 @@ class LagMonitor:
     def check(self) -> None:
         """Check for a stall now, because after one the socket may be read before the next tick."""
         now = self._clock.seconds()
-        stall, self._last = now - self._last, now
+        stall = now - self._last
+        self._last = now
         if now - self._due > LATE and self._loop.running:
             self.lateness.add(now - self._due)
             self._due = now + self._period
@@ -146,7 +147,8 @@ class LagMonitor:
 
 def lag_period(config: Config) -> float:
     """Return the seconds between stall checks, chosen to coincide with the probe rounds."""
-    interval, longest = config.gossip_interval, min(1.0, config.ping_timeout * 2 / 3)
+    interval = config.gossip_interval
+    longest = min(1.0, config.ping_timeout * 2 / 3)
     if interval <= longest:
         return interval * math.floor(longest / interval)
     return interval / math.ceil(interval / longest)

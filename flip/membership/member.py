@@ -62,7 +62,8 @@ class Member:
     @property
     def reported_incarnation(self) -> int:
         """The highest incarnation in the member's own records or packets, or 0 if none was seen."""
-        record, witnessed = self.record, self.witnessed
+        record = self.record
+        witnessed = self.witnessed
         if record is None or record.incarnation < witnessed:
             return witnessed
         return record.incarnation

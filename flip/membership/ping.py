@@ -172,7 +172,8 @@ class Pinger:
     def stop(self) -> None:
         """Close the sockets and stop sending."""
         self._answered = None
-        readers, self._readers = list(self._readers.values()), {}
+        readers = list(self._readers.values())
+        self._readers = {}
         for reader in readers:
             reader.close()
 

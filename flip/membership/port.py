@@ -73,7 +73,8 @@ class GossipPort(Port):
             _log.failure("unexpected error while receiving a datagram")
 
     def _read(self) -> None:
-        waiting, protocol = self._waiting, self.protocol
+        waiting = self._waiting
+        protocol = self.protocol
         began = now = self._seconds()
         congested = now - self._backlog_since > CONGESTED
         # A datagram's time in the socket is unknown, so a lasting backlog must not stay there.
@@ -267,7 +268,8 @@ class NodeSockets:
 
     async def close(self) -> None:
         """Close both sockets."""
-        ports, self._ports = self._ports, []
+        ports = self._ports
+        self._ports = []
         await gatherResults([maybeDeferred(port.stopListening) for port in ports])
 
 

@@ -41,7 +41,8 @@ def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
 
     Members that are confirmed down count towards quorum, but they cast no votes.
     """
-    servers, witness = len(config.servers), None if config.witness is None else witnessed
+    servers = len(config.servers)
+    witness = None if config.witness is None else witnessed
     reported_incarnation = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
     return voters >= max(
         reported_incarnation, votes_needed(servers, config.quorum, witnessed=bool(witness))
@@ -209,7 +210,8 @@ class QuorumTracker:
         return list(self._unacknowledged())
 
     def _unacknowledged(self) -> Iterator[str]:
-        acks, left = self.last_any_ack, self._roster.left
+        acks = self.last_any_ack
+        left = self._roster.left
         others = self._roster.others
         return (id for id in others if acks.get(id, -1.0) < self.epoch and id not in left)
 
@@ -236,7 +238,8 @@ class QuorumTracker:
 
     def needed(self, *, witnessed: bool) -> int:
         """Return how many members, including itself, this node must reach to have quorum."""
-        roster, witness = self._roster, None if self._witness is None else witnessed
+        roster = self._roster
+        witness = None if self._witness is None else witnessed
         return _needed(len(roster), roster.quorum, witness, len(roster.confirmed))
 
     @property
@@ -247,7 +250,8 @@ class QuorumTracker:
 
     def needed_to_vote(self, *, witnessed: bool) -> int:
         """Return how many running members, including itself, this node must hear to vote."""
-        roster, witness = self._roster, None if self._witness is None else witnessed
+        roster = self._roster
+        witness = None if self._witness is None else witnessed
         return nodes_needed(len(roster), roster.quorum, witnessed=witness)
 
     def witnessed(self, since: float) -> bool:

@@ -168,7 +168,8 @@ class Refusals:
 
     def _matters(self, peer: str) -> bool:
         """Return whether a refusal by `peer` would explain why this node is not in a cluster."""
-        roster, reachable = self._roster, self._quorum_tracker.reachable
+        roster = self._roster
+        reachable = self._quorum_tracker.reachable
         if peer not in roster or peer in self.removed or peer in roster.confirmed:
             return False
         alone = not (self._quorum_tracker.has_quorum and any(reachable.values()))
@@ -185,7 +186,8 @@ class Refusals:
             self._loop.stop()
 
     def _ask(self, peer: str) -> None:
-        server, timeout = self._config.servers[peer], self._timeout
+        server = self._config.servers[peer]
+        timeout = self._timeout
         began = self._asked[peer] = self._reactor.seconds()
         address = server.ip, server.port
         inquiry = Deferred.fromCoroutine(

@@ -45,7 +45,9 @@ class _SynchronousLoop(LoopingCall):
 
     def _delay(self) -> float:
         """Return the seconds until the next whole number of intervals since the start."""
-        now, began, interval = self.clock.seconds(), self.starttime, self.interval
+        now = self.clock.seconds()
+        began = self.starttime
+        interval = self.interval
         if began is None or not interval:
             return 0.0
         delay = interval - (now - began) % interval

@@ -194,7 +194,8 @@ class Roster:
             before = self._snapshot(member)
             member.witnessed = incarnation
             # A new incarnation may hold anything until its record arrives.
-            member.claims, member.missing = None, ()
+            member.claims = None
+            member.missing = ()
             self._announce(member, before, sender)
             self._deliver()
 
@@ -204,7 +205,8 @@ class Roster:
 
     def merge(self, updates: Iterable[Update], source: str) -> None:
         """Merge updates from `source`, and notify observers of each member that changed."""
-        members, voted_down_incarnation = self._members, self.voted_down_incarnation
+        members = self._members
+        voted_down_incarnation = self.voted_down_incarnation
         for update in updates:
             member = members.get(update.member)
             if member is not None and update != member.update:  # most gossip is repetition
@@ -247,7 +249,8 @@ class Roster:
     def _merge_one(self, member: Member, update: Update, source: str) -> None:
         previous = member.update
         before = self._snapshot(member)
-        voters, voted = member.voters, previous.voters
+        voters = member.voters
+        voted = previous.voters
         record = update.record
         if record is not None and record.member == member.id and supersedes(record, member.record):
             same_run = member.record is not None and member.record.boot == record.boot
@@ -276,10 +279,14 @@ class Roster:
                     member.body = candidate
                     self._read_claims(member)
                 return
-        member.body, member.claims, member.missing = None, None, ()
+        member.body = None
+        member.claims = None
+        member.missing = ()
 
     def _read_claims(self, member: Member) -> None:
-        before, member.claims, member.missing = member.claims, None, ()
+        before = member.claims
+        member.claims = None
+        member.missing = ()
         if member.body is None or member.outdated:
             return
         try:
@@ -299,11 +306,13 @@ class Roster:
         if member.id == self.me:
             self._note_voted_down(member, update.accused, voters)
         if voters and update.accused > member.accused:
-            member.accused, member.voters = update.accused, voters
+            member.accused = update.accused
+            member.voters = voters
         elif update.accused == member.accused and not voters <= member.voters:
             member.voters |= voters
         if member.record is not None and member.accused < member.record.incarnation:
-            member.accused, member.voters = member.record.incarnation, NOBODY
+            member.accused = member.record.incarnation
+            member.voters = NOBODY
 
     def _note_voted_down(self, me: Member, accused: int, voters: frozenset[str]) -> None:
         # This node refutes on the first vote that it sees. Votes that arrive later still show that

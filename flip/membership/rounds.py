@@ -65,8 +65,10 @@ class PassiveMonitor:
 
     def pinged(self, peer: str, response: int, interval: float, timeout: float) -> int:
         """Handle a ping from the predecessor; return the challenge for its ack."""
-        now, monitored = self._clock.seconds(), self.peer == peer
-        answered, age = self._challenge == (peer, response), now - self._sent
+        now = self._clock.seconds()
+        monitored = self.peer == peer
+        answered = self._challenge == (peer, response)
+        age = now - self._sent
         self.stop()
         # A response may confirm that a peer is reachable, but never outweighs a failed probe.
         if answered and age < interval + timeout and self._quorum_tracker.reachable.get(peer):
@@ -79,7 +81,8 @@ class PassiveMonitor:
         elif monitored:
             self._unanswered(peer)
         self._number += 1
-        self._challenge, self._sent = (peer, self._number), now
+        self._challenge = (peer, self._number)
+        self._sent = now
         return self._number
 
     def switch(self, predecessor: str | None, interval: float, timeout: float) -> None:
@@ -125,7 +128,8 @@ class Rotation:
 
     def members(self) -> Sequence[str]:
         """Return the peers that have not left; those that are down stay, so partitions heal."""
-        others, left = self._roster.others, self._roster.left
+        others = self._roster.others
+        left = self._roster.left
         return [id for id in others if id not in left] if left else others
 
     def next(self, count: int) -> Sequence[str]:
@@ -210,11 +214,14 @@ class RoundTimer:
 
         A round is never postponed, so no peer goes unprobed for longer than an interval.
         """
-        began, interval = self._loop.starttime, self.interval
+        began = self._loop.starttime
+        interval = self.interval
         if began is None or not self._place:
             return
-        now, distance = self._clock.seconds(), interval / self._size
-        previous, self._last_ping = self._last_ping, now
+        now = self._clock.seconds()
+        distance = interval / self._size
+        previous = self._last_ping
+        self._last_ping = now
         # Only the pings of a round are an interval apart; retries and triggered probes are not.
         if abs(now - previous - interval) > JITTER * distance:
             return

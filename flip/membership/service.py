@@ -83,7 +83,8 @@ class SilentPeers:
 
     def memory(self) -> SilentPeersMemory:
         """Return the current state."""
-        membership, roster = self._membership, self._membership.roster
+        membership = self._membership
+        roster = self._membership.roster
         since = membership.quorum_tracker.silent_since
         silent = [id for id in roster.others if id in since or not roster.present(id)]
         return SilentPeersMemory(
@@ -98,7 +99,8 @@ class SilentPeers:
 
     def resume(self, memory: SilentPeersMemory) -> None:
         """Merge the previous run's knowledge like a peer's gossip."""
-        membership, roster = self._membership, self._membership.roster
+        membership = self._membership
+        roster = self._membership.roster
         for id in roster.others:
             if id in memory.silent_since:
                 membership.quorum_tracker.reachable[id] = False
@@ -475,7 +477,8 @@ class Membership(Service):
             self._anti_entropy.fetch(member, change.source)
         moved = change.state is not change.state_before
         urgent = moved or bool(change.new_votes)
-        record, before = change.record, change.record_before
+        record = change.record
+        before = change.record_before
         if record is not None and record is not before:
             urgent = urgent or before is None or _head(record) != _head(before)
         if urgent and change.member != self.roster.me:

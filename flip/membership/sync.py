@@ -54,7 +54,8 @@ CHUNK = 60_000  # bytes
 SHARE = 30  # members merged per event-loop iteration; about 5 ms of CPU
 LARGEST = 16 * 1024 * 1024  # maximum bytes of one message from an authenticated peer
 TIME_LIMIT = 10.0  # seconds for a whole exchange, regardless of progress
-LAST, MORE = b"\x00", b"\x01"
+LAST = b"\x00"
+MORE = b"\x01"
 
 _log = Logger()
 
@@ -372,8 +373,10 @@ class SyncProtocol(Int32StringReceiver):
         peer = opened.sender, opened.boot
         if self.peer not in (None, peer):
             raise MalformedPacket("(two senders on one connection)")
-        self.peer, self._key = peer, opened.key
-        more, chunk = opened.payload[:1], opened.payload[1:]
+        self.peer = peer
+        self._key = opened.key
+        more = opened.payload[:1]
+        chunk = opened.payload[1:]
         if more not in (LAST, MORE):
             raise MalformedPacket("(a TCP frame with an invalid continuation flag)")
         self._payload += chunk

@@ -66,7 +66,8 @@ class AlarmRegistry:
 
     def set(self, code: AlarmCode, message: str | None, subject: str = "") -> None:
         """Raise or update an alarm, or clear it if `message` is None."""
-        before, kind = self._reported.get((code, subject)), EVENT_KINDS.get(code)
+        before = self._reported.get((code, subject))
+        kind = EVENT_KINDS.get(code)
         if message == (before and before.message):
             return
         if message is None:

@@ -109,7 +109,8 @@ class Handovers:
         familiar = resuming and change.record_before is None  # the previous run knew this peer
         if returned or (_role(change.record) != _role(change.record_before) and not familiar):
             self._role_changed[change.member] = self._clock.seconds()
-        before, after = change.record_before, change.record
+        before = change.record_before
+        after = change.record
         if after is not None and _starts(before, after):
             self._started[change.member] = self._clock.seconds()
             if before is not None and before.boot == after.boot:
@@ -118,7 +119,8 @@ class Handovers:
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
         before, self._config, now = self._config, config, self._clock.seconds()
-        added, self._added = self._added, {}
+        added = self._added
+        self._added = {}
         lost, gained = changed_slots(before.systems, config.systems)
         # A resource that comes from a different data point must be released there first.
         allowances = {name: allowance(system) for name, system in before.systems.items()}
@@ -127,7 +129,8 @@ class Handovers:
             one[1:]: release[one.resource] for one in sorted(gained) if one.resource in release
         }
         for name, system in config.systems.items():
-            old, known = before.systems.get(name), added.get(name, {})
+            old = before.systems.get(name)
+            known = added.get(name, {})
             self._added[name] = {
                 datum: known.get(datum, now + waits.get((name, datum), 0.0))
                 for datum in system.data
@@ -140,12 +143,15 @@ class Handovers:
 
     def of(self, system: System) -> Transitions:
         """Return the transitions of a system that have not yet lasted longer than they should."""
-        now, config = self._clock.seconds(), self._config
+        now = self._clock.seconds()
+        config = self._config
         gossip = config.gossip_interval + config.ping_timeout
         began = now - gossip - allowance(system)
         added = self._added.get(system.name, {})
         moving: dict[str, str | None] = {one: None for one, at in added.items() if at > began}
-        releasing, overtaken, overdue = {}, set(), set()
+        releasing = {}
+        overtaken = set()
+        overdue = set()
         for datum, loss in self._losses.get(system.name, {}).items():
             reason = loss.cause and loss.cause.reason
             moving.pop(datum, None)

@@ -21,8 +21,11 @@ RECHECK = 0.25  # the same while impaired, or while a data point is being acquir
 
 def impairments(node: NodeParts) -> Impairments:
     """Return this node's current impairments."""
-    config, membership = node.config, node.membership
-    witness, tracker, voter = membership.witness, membership.quorum_tracker, node.lease_server.voter
+    config = node.config
+    membership = node.membership
+    witness = membership.witness
+    tracker = membership.quorum_tracker
+    voter = node.lease_server.voter
     withholding = bool(node.hold_down.alarm or node.journal.grant_store_alarm or node.journal.error)
     defects = _defects(node)
     failed = bool(defects.failing or node.reconciler.orphaned.errors)
@@ -81,7 +84,8 @@ def _unconfirmed_starts(node: NodeParts) -> dict[Point, UnconfirmedStart]:
 
 def _blocked(node: NodeParts) -> Iterator[Point]:
     """Yield the data points that only an address conflict keeps this node from acquiring."""
-    systems, claimants = node.reconciler.systems, node.reconciler.cluster_view.present_claimants
+    systems = node.reconciler.systems
+    claimants = node.reconciler.cluster_view.present_claimants
     for name, datum in () if node.addresses is None else node.addresses.blocked():
         if name in systems and systems[name].pending(datum) and not claimants(name, datum):
             yield name, datum

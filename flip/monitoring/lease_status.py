@@ -33,7 +33,8 @@ def claimed(node: NodeParts, system: str) -> GrantsStatus | None:
 
 def _point(permit: LeasePermit, datum: str, now: float) -> PointStatus | None:
     claimant = permit.claimant
-    number, deadline = claimant.number(datum), claimant.deadline(datum)
+    number = claimant.number(datum)
+    deadline = claimant.deadline(datum)
     if number is None:
         return None
     return {
@@ -52,7 +53,8 @@ def why_waiting(node: NodeParts, system: str, datum: str) -> str:
     permit = node.lease_client.permits.get(system)
     if permit is None or permit.permitted(datum):
         return "queued for processing"
-    terms, granted = permit.claimant.terms, permit.claimant.grants(datum)
+    terms = permit.claimant.terms
+    granted = permit.claimant.grants(datum)
     missing = [id for id in terms.voters if id not in granted]
     return (
         f"waiting for a lease: {portion(len(granted), terms.quorum, 'required grant')} received;"
@@ -98,7 +100,8 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     if node.hold_down.alarm:
         yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.hold_down.alarm)
     for name, permit in node.lease_client.permits.items():
-        silent, terms = node.lease_client.unreachable(name), permit.claimant.terms
+        silent = node.lease_client.unreachable(name)
+        terms = permit.claimant.terms
         if silent:
             left = len(terms.voters) - len(silent)
             message = (

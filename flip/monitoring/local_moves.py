@@ -77,7 +77,8 @@ class LocalMoves:
             or self._node not in (about.source, about.target)
         ):
             return
-        held, gained = self._reconciler.ownership.held, about.target == self._node
+        held = self._reconciler.ownership.held
+        gained = about.target == self._node
         if gained and kind != TAKEN:
             return  # the peer released it after a split brain; the re-announcement is still due
         for member in about.members or about.data:
@@ -111,7 +112,8 @@ class LocalMoves:
 
     def _without_pending(self, resources: Sequence[Resource]) -> list[Resource]:
         """Omit the resources whose move is still to be reported, as on a node that lags."""
-        held, claims = self._reconciler.ownership.held, self._reconciler.claims()
+        held = self._reconciler.ownership.held
+        claims = self._reconciler.claims()
         pending = {
             system: self._moves.pending(system, claims.get(system, {}))
             for system in {system for system, _ in resources}

@@ -29,7 +29,8 @@ class MembershipLogger:
         self._had_quorum = self._was_ready = False
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
-        active, incarnation = config.current, membership.own.record.incarnation
+        active = config.current
+        incarnation = membership.own.record.incarnation
         total = len(active.servers)
         waiting = (
             f"waiting for quorum ({portion(active.quorum, total, 'node')}, including this one)"
@@ -97,7 +98,9 @@ class MembershipLogger:
         self._journal.note_event("confirmed-down", text, EventDetails(source=member))
 
     def _report_record(self, change: Change) -> None:
-        member, before, after = change.member, change.record_before, change.record
+        member = change.member
+        before = change.record_before
+        after = change.record
         if after is None or member == self._config.current.id:
             return
         if before is None:
@@ -119,7 +122,8 @@ class MembershipLogger:
 
     def _report_eligibility(self, before: Record, after: Record) -> None:
         for system in sorted({*before.ineligible, *after.ineligible}):
-            was, state = displayed_standing(before, system), displayed_standing(after, system)
+            was = displayed_standing(before, system)
+            state = displayed_standing(after, system)
             # A health check that passes for the first time is the normal case, and is not logged.
             known = (was, state) != ("unknown", "fit")
             if state not in (was, "unknown") and known:
@@ -131,7 +135,8 @@ class MembershipLogger:
             self.note("penalty", text, EventDetails(system, source=after.member))
 
     def _quorum_changed(self) -> None:
-        membership, quorum_tracker = self._membership, self._membership.quorum_tracker
+        membership = self._membership
+        quorum_tracker = self._membership.quorum_tracker
         needed = quorum_tracker.needed(witnessed=quorum_tracker.witnessed(quorum_tracker.epoch))
         total = len(self._config.current.servers)
         if membership.has_quorum != self._had_quorum:

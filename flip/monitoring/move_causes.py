@@ -75,7 +75,9 @@ class FailbackWaits:
 
     def undrained(self, change: Change, system: str) -> bool:
         """Forget a member's wait, which has just ended; return whether an operator ended it."""
-        member, before, after = change.member, change.record_before, change.record
+        member = change.member
+        before = change.record_before
+        after = change.record
         incumbents = self._incumbents.pop((member, system), None)  # None if it began unseen
         found = self._config.current.systems.get(system)
         if found is None or not math.isinf(found.failback):
@@ -127,8 +129,10 @@ class MoveCauses:
 
     def learn(self, change: Change) -> None:
         """Record the causes that follow from a membership change."""
-        before, after = change.record_before, change.record
-        present, was_present = change.state.present, change.state_before.present
+        before = change.record_before
+        after = change.record
+        present = change.state.present
+        was_present = change.state_before.present
         if was_present and not present:
             self.changed(_absence(change))
         if after is None:
@@ -143,12 +147,11 @@ class MoveCauses:
         self._learn_penalties(before, after)
         if before is not None and (before.ineligible or after.ineligible):
             for system in {*before.ineligible, *after.ineligible}:
-                state, was = (
-                    state_without_setting(after, system),
-                    state_without_setting(before, system),
-                )
+                state = state_without_setting(after, system)
+                was = state_without_setting(before, system)
                 if state is was:
-                    state, was = displayed_state(after, system), displayed_state(before, system)
+                    state = displayed_state(after, system)
+                    was = displayed_state(before, system)
                 if state is EligibilityState.FIT is not was:
                     self.changed(self._recovery(change, system, was), system)
                 elif state is not was and state in STATE_CAUSES:
@@ -170,7 +173,9 @@ class MoveCauses:
 
     def of_loss(self, change: Change, system: str) -> Cause:
         """Return why a member has lost, or is about to release, data points of a system."""
-        before, after, member = change.record_before, change.record, change.member
+        before = change.record_before
+        after = change.record
+        member = change.member
         if not change.state.present:
             return _absence(change)
         if after is None:
@@ -222,7 +227,8 @@ class MoveCauses:
         return CONFIGURATION if self.of_placement("") is CONFIGURATION else VACANT
 
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
-        member, cause = record.member, exclusion_cause(record, system)
+        member = record.member
+        cause = exclusion_cause(record, system)
         why = self._own(system) if member == self._me else None
         if cause is ExclusionCause.SETTING and state_without_setting(record, system) is state:
             cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
@@ -232,7 +238,8 @@ class MoveCauses:
         return Cause(reason, f"{member}: {why}" if why else text.format(member))
 
     def _recovery(self, change: Change, system: str, was: EligibilityState) -> Cause:
-        member, waits = change.member, self._waits if was is EligibilityState.RETURNED else None
+        member = change.member
+        waits = self._waits if was is EligibilityState.RETURNED else None
         if was is EligibilityState.DRAINED:
             return Cause("undrained", f"{member} was undrained")
         if waits and waits.undrained(change, system):

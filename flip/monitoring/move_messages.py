@@ -6,7 +6,9 @@ from flip.journal.journal import Event, EventDetails
 from flip.log import few
 from flip.monitoring.move_causes import REANNOUNCED
 
-TAKEN, RELEASED, UNSERVED = "taken", "released", "unserved"
+TAKEN = "taken"
+RELEASED = "released"
+UNSERVED = "unserved"
 SHORTEST = 0.05  # seconds; a message omits a shorter time without an owner
 NAMED = 5  # data points that a message lists
 
@@ -22,7 +24,8 @@ def message(kind: str, about: EventDetails, cause: str) -> str:
 
 
 def _taken(about: EventDetails) -> str:
-    what, gap = _named(about), ""
+    what = _named(about)
+    gap = ""
     if about.unserved is not None and about.unserved >= SHORTEST:
         gap = f" after up to {about.unserved:.1f} s without an owner"
     if about.source is None:

@@ -94,7 +94,8 @@ class MoveTracker:
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
         loss = OwnerLoss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
-        claims, now = self._membership.own.claims, self._clock.seconds()
+        claims = self._membership.own.claims
+        now = self._clock.seconds()
         for held in self._journal.held():
             phase = claims.get(held.system, {}).get(held.datum)
             if phase is Phase.RELEASING:  # continued after a graceful restart
@@ -156,7 +157,8 @@ class MoveTracker:
             self._suspected_at[member] = self._clock.seconds()
         self._causes.learn(change)
         self.handovers.learn(change)
-        before, after = change.claims_before, change.claims
+        before = change.claims_before
+        after = change.claims
         if before is None:
             before = self.last_claims.pop(member, None)
         if after is None:
@@ -183,7 +185,8 @@ class MoveTracker:
 
     def _first_seen(self, change: Change, claims: Claims) -> None:
         """Handle the requested releases that a member began before this node started."""
-        member, now = change.member, self._clock.seconds()
+        member = change.member
+        now = self._clock.seconds()
         if change.record is None or change.record.status == Status.JOINING:
             return  # it is cleaning up after its previous run
         for system, phases in claims.items():
@@ -235,7 +238,8 @@ class MoveTracker:
 
         :param known: whether the member is known not to have held them before.
         """
-        member, now = change.member, self._clock.seconds()
+        member = change.member
+        now = self._clock.seconds()
         if loss is not None and loss.since == math.inf:
             # The update with the previous owner's release has not arrived yet.
             self._lose(system, data, replace(loss, taken=(member, now)))
@@ -259,7 +263,8 @@ class MoveTracker:
         self, change: Change, system: str, data: Sequence[str], loss: OwnerLoss | None
     ) -> None:
         """Handle a member's loss of data points."""
-        member, since = change.member, self._since(change)
+        member = change.member
+        since = self._since(change)
         cause = loss.cause if loss is not None and loss.owner == member else None
         if cause is None or not change.state.present:
             cause = self._causes.of_loss(change, system)
@@ -313,8 +318,10 @@ class MoveTracker:
 
     def _since(self, change: Change) -> float | None:
         """Estimate when a member last held its data points; return None if it has restarted."""
-        member, now = change.member, self._clock.seconds()
-        before, after = change.record_before, change.record
+        member = change.member
+        now = self._clock.seconds()
+        before = change.record_before
+        after = change.record
         if change.state is State.DOWN:
             heard = self._membership.quorum_tracker.last_any_ack.get(member, -math.inf)
             # In a large cluster the last direct contact may be old. The failed probe that raised
@@ -353,7 +360,8 @@ class MoveTracker:
 
     def _report_unserved(self) -> None:
         """Report the data points that have had no owner for at least `LATE` seconds."""
-        now, again = self._clock.seconds(), False
+        now = self._clock.seconds()
+        again = False
         for system, losses in self._losses.items():
             ended = [datum for datum, loss in losses.items() if loss.since != math.inf]
             self._attribute_yielded(system, ended)
@@ -401,9 +409,11 @@ class MoveTracker:
         """Return whether more acquisitions, releases or losses may join a pending event."""
         roster = self._membership.roster
         for _, system, source, target, _ in self._moves:
-            member, coming = target, {Phase.TAKING, Phase.UNSURE}
+            member = target
+            coming = {Phase.TAKING, Phase.UNSURE}
             if target is None:
-                member, coming = source, {Phase.RELEASING}
+                member = source
+                coming = {Phase.RELEASING}
             claims = roster[member].claims if member is not None and member in roster else None
             if not coming.isdisjoint((claims or NO_CLAIMS).get(system, {}).values()):
                 return True
@@ -413,16 +423,20 @@ class MoveTracker:
 
     def _flush(self) -> None:
         self._timers.cancel(self._flush_soon)
-        moves, self._moves, self._gathered = self._moves, {}, 0.0
+        moves = self._moves
+        self._moves = {}
+        self._gathered = 0.0
         for (kind, system, source, target, cause), move in moves.items():
-            data, members = tuple(move.data), self._members(system, move.data)
+            data = tuple(move.data)
+            members = self._members(system, move.data)
             about = EventDetails(
                 system, data, source, target, unserved=move.unserved, members=members
             )
             self._record(kind, about, cause)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
-        now, before = self._config.current.systems.get(name), self._former.systems.get(name)
+        now = self._config.current.systems.get(name)
+        before = self._former.systems.get(name)
         members: list[str] = []
         for datum in data:
             system = now if now is not None and datum in now.points else before
@@ -443,7 +457,8 @@ class MoveTracker:
 def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterator[_Transition]:
     """Yield the data points whose phase changed, grouped by system, old phase and new phase."""
     for system in {**had, **has}:
-        old, new = had.get(system, {}), has.get(system, {})
+        old = had.get(system, {})
+        new = has.get(system, {})
         # A move begins with a change to or from the held phase.
         changed = differing(old, new) if lost.get(system) else differing(old, new, (Phase.HELD,))
         steps = list(zip(map(old.get, changed), map(new.get, changed), strict=True))

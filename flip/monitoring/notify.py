@@ -129,7 +129,8 @@ class Notifier(Service):
             for system, program in {**self._former, **self._programs}.items()
             if system and system not in programs and system not in listing.members
         }
-        self._programs, self._listing = programs, listing
+        self._programs = programs
+        self._listing = listing
         used = {_command(one) for one in (*programs.values(), *self._former.values())}
         for job in self._queue.running + self._queue.waiting:
             job.silent = job.silent or job.topic not in used  # nothing would end its alarm

@@ -20,7 +20,8 @@ RECENT = 2000  # events to search; more would stall the event loop
 
 def where(node: NodeParts, name: str) -> WhereAnswer:
     """Return the ownership of the named data point, or of those of the named system or server."""
-    config, cluster_view = node.config, node.reconciler.cluster_view
+    config = node.config
+    cluster_view = node.reconciler.cluster_view
     own = node.reconciler.claims()
     points: list[OwnershipFields] = []
     more = 0
@@ -76,7 +77,8 @@ def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
 
 def _add_details(node: NodeParts, system: System, point: OwnershipFields) -> None:
     """Add the fields that are reported only when a single data point matches."""
-    datum, reconciler = point["datum"], node.reconciler.systems.get(system.name)
+    datum = point["datum"]
+    reconciler = node.reconciler.systems.get(system.name)
     holder = next((id for id, phase in point["servers"].items() if phase == "held"), None)
     why = None
     if reconciler is not None:

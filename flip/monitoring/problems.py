@@ -201,8 +201,10 @@ def _is_starting(status: NodeStatus) -> bool:
 
 
 def _no_quorum(status: NodeStatus) -> Alarm:
-    missing, total = _missing(status), len(status["members"])
-    reached, needed = total - len(missing), status.get("needed", status["quorum"])
+    missing = _missing(status)
+    total = len(status["members"])
+    reached = total - len(missing)
+    needed = status.get("needed", status["quorum"])
     if not missing or reached >= needed:
         text = "no quorum: this node acquires no resources until it has fresh responses from peers"
         return Alarm(AlarmCode.NO_QUORUM, text)
@@ -277,7 +279,8 @@ def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
 
 def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     """Return the alarm for unserved data points; a host setting may spare some that are held."""
-    unserved, hindered = system["unserved"], system.get("hindered", {})
+    unserved = system["unserved"]
+    hindered = system.get("hindered", {})
     blocked = system.get("blocked", {})
     starting = system.get("starting", {})
     held = {id: some for id, data in hindered.items() if (some := sorted({*data} & {*unserved}))}
@@ -334,7 +337,8 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems about peers; without quorum, the no-quorum alarm covers them."""
     if not status["in_touch"]:
         return
-    members, missing = status["members"], _missing(status)
+    members = status["members"]
+    missing = _missing(status)
     down = [id for id in missing if members[id]["state"] == "down"]
     left = [id for id in missing if members[id]["state"] == "left" and id != status["id"]]
     warning = _quorum_warning(len(members) - len(missing), status.get("needed", status["quorum"]))

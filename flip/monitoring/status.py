@@ -48,8 +48,11 @@ class Availability(NamedTuple):
 
 def status(node: NodeParts) -> NodeStatus:
     """Return the node's status document; `NodeStatus` documents the fields."""
-    config, membership, reconciler = node.config, node.membership, node.reconciler
-    record, quorum_tracker = membership.own.record, membership.quorum_tracker
+    config = node.config
+    membership = node.membership
+    reconciler = node.reconciler
+    record = membership.own.record
+    quorum_tracker = membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
     assessment, absent = availability(node)
@@ -99,7 +102,8 @@ def status(node: NodeParts) -> NodeStatus:
 
 def availability(node: NodeParts) -> Availability:
     """Judge the cluster as this node sees it."""
-    config, absent = node.config, []
+    config = node.config
+    absent = []
     alarm = None if node.consensus is None else node.consensus.alarm
     if alarm is not None and alarm.code is AlarmCode.NODE_REMOVED:
         return Availability(Assessment({}, []), [])  # its former peers tell it nothing
@@ -120,11 +124,14 @@ def availability(node: NodeParts) -> Availability:
 
 def server_view(node: NodeParts, member: Member) -> ServerView:
     """Return what this node knows of a member, which may be itself."""
-    config, membership, record = node.config, node.membership, member.record
+    config = node.config
+    membership = node.membership
+    record = member.record
     if member.id == config.id:
         # The record lags until the reconciliation pass ends. A release counts only once it is
         # published, because that is when it becomes known as a handover.
-        live, published = node.reconciler.claims(), membership.own.claims
+        live = node.reconciler.claims()
+        published = membership.own.claims
         own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
         return ServerView(_absence(member), record, own, impairments=impairments(node))
     state = membership.roster.state(member.id)
@@ -225,8 +232,11 @@ def _witness(membership: Membership, now: float) -> WitnessStatus | None:
 
 def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
     """Return a member's self-reported state and its reachability from this node."""
-    membership, server = node.membership, node.config.servers[member.id]
-    record, quorum_tracker, sync = member.record, membership.quorum_tracker, membership.sync
+    membership = node.membership
+    server = node.config.servers[member.id]
+    record = member.record
+    quorum_tracker = membership.quorum_tracker
+    sync = membership.sync
     own = member.id == node.config.id
     host = f"[{server.ip}]" if ":" in server.ip else server.ip
     return {
@@ -313,7 +323,8 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     name = reconciler.system.name
     held = frozenset(_held(reconciler.claims()))
     record = node.membership.roster[node.config.id].record
-    points, worst = reconciler.system.data, node.health.conditions.get(name)
+    points = reconciler.system.data
+    worst = node.health.conditions.get(name)
     return {
         "type": reconciler.system.type,
         "groups": {
@@ -372,7 +383,8 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     """Return why a data point has not reached its desired state here, or None if it has."""
     name = reconciler.system.name
     holding = reconciler.holdings.get(datum, Holding())
-    wanted, held = datum in reconciler.wanted, holding.phase is Phase.HELD
+    wanted = datum in reconciler.wanted
+    held = holding.phase is Phase.HELD
     if wanted == held and holding.phase in (None, Phase.HELD):
         return lease_status.why_withheld(node, name, datum)
     if holding.running in UNIT_JOBS and reconciler.system.units:

@@ -98,7 +98,8 @@ class SystemdReporter:
 
     def _awaited(self) -> str | None:
         """Return what the startup is waiting for; None if it is complete or has timed out."""
-        awaited, now = self._progress.check(), self._clock.seconds()
+        awaited = self._progress.check()
+        now = self._clock.seconds()
         if awaited is None:
             _log.info("startup is complete")
             return None
@@ -145,7 +146,8 @@ class StartupProgress:
         As the last step, this pings the peers with this node's record, so call it repeatedly.
         """
         parts = self._parts
-        membership, reconciler = parts.membership, parts.reconciler
+        membership = parts.membership
+        reconciler = parts.reconciler
         if reconciler.readiness.leaving:
             return None  # it was removed or locked out, and will acquire nothing
         if not membership.has_quorum:
@@ -187,7 +189,8 @@ class StartupProgress:
 
 def status_line(parts: NodeParts) -> str:
     """Summarize a node for ``systemctl status``, at less cost than a status document."""
-    membership, reconciler = parts.membership, parts.reconciler
+    membership = parts.membership
+    reconciler = parts.reconciler
     if reconciler.readiness.leaving:
         state = "is out of the cluster and acquires no resources"
     elif not membership.has_quorum:
@@ -206,7 +209,8 @@ def status_line(parts: NodeParts) -> str:
 
 def online_peers(parts: NodeParts) -> list[str]:
     """Return the peers that are neither down nor stopped, and that this node reaches."""
-    roster, reachable = parts.membership.roster, parts.membership.quorum_tracker.reachable
+    roster = parts.membership.roster
+    reachable = parts.membership.quorum_tracker.reachable
     return [id for id in roster.others if roster.present(id) and reachable.get(id)]
 
 

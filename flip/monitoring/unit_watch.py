@@ -93,7 +93,8 @@ class UnitWatch:
         self._systems = self._configured()
         self._exclude(self._excluded.intersection(one.name for one in self._systems))
         if self._systems and self._survey is None:
-            names, message = (one.name for one in self._systems), "the units are being checked"
+            names = (one.name for one in self._systems)
+            message = "the units are being checked"
             eligibility = self._reconciler.eligibility
             eligibility.add(ExclusionCause.UNCHECKED, names, SUBJECT, message=message)
         if self._systems:
@@ -102,7 +103,8 @@ class UnitWatch:
     def switch(self) -> None:
         """Survey the units of a new configuration."""
         if (systems := self._configured()) != self._systems:
-            self._systems, self._permissions_due = systems, 0.0
+            self._systems = systems
+            self._permissions_due = 0.0
             self._run()
 
     def stop(self) -> None:
@@ -127,7 +129,8 @@ class UnitWatch:
     def alarms(self) -> Iterator[Alarm]:
         """Yield the alarms of each system."""
         for system in self._systems:
-            name, faults = system.name, self._survey.faults_of(system) if self._survey else []
+            name = system.name
+            faults = self._survey.faults_of(system) if self._survey else []
             if faults:
                 effect = "is not eligible" if name in self._excluded else "could not restart it"
                 message = f"{name}: this node {effect}: {few([one.message for one in faults])}"
@@ -155,7 +158,8 @@ class UnitWatch:
         if self._busy or self._timers.stopped or self._surveyor is None:
             return
         self._timers.cancel(self._run)
-        systems, now = self._systems, self._clock.seconds()
+        systems = self._systems
+        now = self._clock.seconds()
         permissions = now >= self._permissions_due
         self._busy = True
         surveyed = self._surveyor(systems, permissions).addErrback(self._crashed)
@@ -192,7 +196,9 @@ class UnitWatch:
             self._restarts.surveyed(survey.restarting)
 
     def _exclude(self, names: frozenset[str]) -> None:
-        eligibility, before, self._excluded = self._reconciler.eligibility, self._excluded, names
+        eligibility = self._reconciler.eligibility
+        before = self._excluded
+        self._excluded = names
         for name in sorted(before - names):
             eligibility.remove(ExclusionCause.UNITS, name)
         if added := [

@@ -394,7 +394,8 @@ class _Cluster:
 
     def _has_quorum(self, id: str) -> bool:
         """Return whether a node has quorum, and the nodes that it lacks cannot vote it down."""
-        config, cut = self._config, len(self._cut.get(id, ()))
+        config = self._config
+        cut = len(self._cut.get(id, ()))
         reached = len(self.running) - cut + self._confirmed
         witnessed = not self.running[id].impairments.no_witness
         quorate = has_quorum(config, reached, witnessed=witnessed, confirmed=self._confirmed)
@@ -417,7 +418,8 @@ class _Cluster:
         return comparison_of(self.running[id].record, system.name) != COMPLETE
 
     def _candidates(self, system: System) -> Candidates:
-        records, name = self._servers(system).items(), system.name
+        records = self._servers(system).items()
+        name = system.name
         states = {id: eligibility_state(record, name) for id, record in records}
         if self._lost is not None:  # flip cannot promote a standby, but would follow it
             spare = (id for id, record in records if _is_sound_standby(record, name))
@@ -448,7 +450,8 @@ class _Cluster:
 
     def replicas(self, system: System) -> list[str]:
         """Return the nodes that should hold every data point of a replicated system."""
-        chosen, name = self._candidates(system), system.name
+        chosen = self._candidates(system)
+        name = system.name
         return [
             id
             for id, record in self._servers(system).items()
@@ -459,7 +462,8 @@ class _Cluster:
 
     def obstacle(self, system: System) -> Alarm | None:
         """Return what is missing to serve a system: an eligible node, quorum or lease voters."""
-        chosen, name = self._candidates(system), system.name
+        chosen = self._candidates(system)
+        name = system.name
         hindered = (is_excluded_by_setting(self.running[id].record, name) for id in chosen.servers)
         if chosen.nobody_fit or all(hindered):
             text = f"{name}: if {self._lost} fails, no node can serve it"

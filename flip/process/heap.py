@@ -7,10 +7,12 @@ import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-YOUNG_OBJECTS, NEVER = 2000, 2**30
+YOUNG_OBJECTS = 2000
+NEVER = 2**30
 OBJECTS_PER_POINT = 20  # at most this many outlive the acquisition of a data point
 # New objects per collection: Python's default, and as many as it scans in about 10 ms.
-FEWEST, MOST = gc.get_threshold()[0], 50_000
+FEWEST = gc.get_threshold()[0]
+MOST = 50_000
 
 
 @contextmanager

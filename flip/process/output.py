@@ -133,7 +133,8 @@ class Output:
             file: Any = getattr(observer, "_outFile", None)
             if isinstance(file, logfile.LogFile):
                 file.close()
-                length, kept = file.rotateLength, file.maxRotatedFiles
+                length = file.rotateLength
+                kept = file.maxRotatedFiles
                 sink = LogFile(Path(file.path), length, kept, self._leaving)
                 return self._written(observer, sink, "utf-8")
             if file is not None and file in (sys.stdout, sys.stderr):

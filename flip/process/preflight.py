@@ -41,7 +41,8 @@ def _as_owner(path: Path) -> Iterator[None]:
     if os.geteuid() != 0 or owner == 0:
         yield
         return
-    groups, group = os.getgroups(), os.getegid()
+    groups = os.getgroups()
+    group = os.getegid()
     try:
         with suppress(KeyError):  # a UID without a passwd entry has no groups
             user = pwd.getpwuid(owner)

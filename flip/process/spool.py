@@ -80,7 +80,8 @@ class Spool(Generic[T]):
         """Deliver in the calling thread, because an exiting process cannot start a new one."""
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.setitimer(signal.ITIMER_REAL, timeout)  # kills the process if the delivery hangs
-        items, self._waiting = self._waiting, []
+        items = self._waiting
+        self._waiting = []
         self._deliver(items)
         signal.setitimer(signal.ITIMER_REAL, 0)
 
@@ -91,7 +92,8 @@ class Spool(Generic[T]):
                 if not (self._waiting or self._lost):
                     self._changed.notify_all()
                 self._changed.wait_for(lambda: self._waiting or self._lost)
-                items, self._waiting = self._waiting, []
+                items = self._waiting
+                self._waiting = []
                 if self._lost:
                     items.append(self._gap(self._lost, time.monotonic() - self._since))
                     self._lost = 0

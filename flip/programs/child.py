@@ -115,7 +115,8 @@ class Child:
         except ChildProcessError:
             # Other code in this process has reaped it. Raising here would keep the reactor from
             # reaping its other children.
-            pid, status = self.pid, None
+            pid = self.pid
+            status = None
         if pid:
             unregisterReapProcessHandler(self.pid, self)
             self.processEnded(status)

@@ -50,7 +50,9 @@ class Escalation:
         """Skip the grace period: return SIGKILL, or None if it has already been sent."""
         if self._sent is signal.SIGKILL:
             return None
-        self._sent, self.due, self.verdict = signal.SIGKILL, now + GRACE, verdict
+        self._sent = signal.SIGKILL
+        self.due = now + GRACE
+        self.verdict = verdict
         return self._sent
 
 

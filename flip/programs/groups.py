@@ -76,7 +76,8 @@ class GroupCall:
             self._left.clear()
             if self._undo is not None:
                 self._event, self._hook, self._end = DOWN, self._undo, None
-                self._left, self._done = self._done, []
+                self._left = self._done
+                self._done = []
 
     def abandon(self) -> None:
         """Skip the remaining programs, including the rollback."""

@@ -63,7 +63,8 @@ def find_hook(
     :param user: the user to run it as, if not the daemon's; see `launcher`.
     :raises HookNotFound: no runnable file was found; lists each location with the reason.
     """
-    name, arguments = executable(hook), None if isinstance(hook, str) else hook[1:]
+    name = executable(hook)
+    arguments = None if isinstance(hook, str) else hook[1:]
     if name == UNITS_HOOK:
         return Hook("units", _argv(OWN / name), arguments)
     refused = []
@@ -169,7 +170,8 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
     wanted: list[tuple[str, JsonPath, Program | None]] = [("", ("notify",), config.notify)]
     for name in config.me.systems:
         wanted.append((name, ("cluster", "system", name, "notify"), config.systems[name].notify))
-    found, faults = {}, []
+    found = {}
+    faults = []
     for name, place, program in wanted:
         if program is not None:
             try:

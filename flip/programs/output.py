@@ -11,7 +11,8 @@ from collections.abc import Callable
 from flip.escaping import escape_line
 from flip.plurals import quantity
 
-STDOUT, STDERR = 1, 2
+STDOUT = 1
+STDERR = 2
 CHUNK = 65536  # bytes per read: the capacity of a pipe on Linux
 FREE_BYTES = 1 << 20  # bytes read at full speed before reading is throttled
 THROTTLE_INTERVAL = 0.01  # seconds between reads while throttled
@@ -89,7 +90,8 @@ class Lines:
         self.dropped += max(0, len(piece) - room)
 
     def _end_line(self) -> None:
-        line, self._rest = self._rest.strip(), b""
+        line = self._rest.strip()
+        self._rest = b""
         if not line:
             return
         self._last = line

@@ -297,7 +297,8 @@ class ProgramQueue(Generic[T]):
 
     def _close(self) -> None:
         self._timers.stop()
-        drained, self._drained = self._drained, None
+        drained = self._drained
+        self._drained = None
         if drained is not None:
             drained.callback(None)
 
@@ -343,7 +344,8 @@ class ProgramQueue(Generic[T]):
 
     def _dispatch(self) -> None:
         self._report(())
-        now, ready = self._clock.seconds(), self._ready()
+        now = self._clock.seconds()
+        ready = self._ready()
         # The lane that has waited longest comes first, in case not all of them can run.
         for lane in sorted(ready, key=lambda lane: self._started.get(lane, -1.0)):
             # A call that cannot start ends at once, and its end may replace other jobs.
@@ -357,7 +359,8 @@ class ProgramQueue(Generic[T]):
 
     def _ready(self) -> dict[Hashable, list[Job[T]]]:
         """Return the due jobs that wait neither for a call nor for a job of a different lane."""
-        now, blocked = self._clock.seconds(), object()
+        now = self._clock.seconds()
+        blocked = object()
         taken: dict[Hashable, object] = {
             lane: blocked for job in self.running for lane in self._lanes(job)
         }

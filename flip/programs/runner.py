@@ -281,7 +281,8 @@ def run_group(
         running[-1].cancel()
 
     async def go() -> HookResult:
-        began, succeeded = seconds(), 0
+        began = seconds()
+        succeeded = 0
         failures: list[HookFailed] = []
         while (step := group_call.next(seconds())) is not None:
             running[:] = [run(step)]

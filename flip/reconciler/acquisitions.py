@@ -62,7 +62,8 @@ def carries_over(old: Acquisition, new: Acquisition) -> bool:
         return True  # units do not receive the config
     if old.config == new.config or not old.provided:
         return old.config == new.config
-    before, after = _place(old.config), _place(new.config)
+    before = _place(old.config)
+    after = _place(new.config)
     interfaces = {before["interface"], after["interface"]} - {None}
     return len(interfaces) < 2 and all(
         _address(member, before) == _address(member, after) for member in old.members

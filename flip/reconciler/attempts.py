@@ -115,7 +115,8 @@ class HookLog:
                 seconds=self._ended - self._began,
                 milliseconds=self._longest * 1000,
             )
-        self._began, self._longest = None, 0.0
+        self._began = None
+        self._longest = 0.0
         self._done.clear()
         self._failed.clear()
 
@@ -130,7 +131,8 @@ class HookLog:
         self._longest = max(self._longest, duration)
 
     def _sum(self, event: str) -> str:
-        done, failed = self._done[event], self._failed[event]
+        done = self._done[event]
+        failed = self._failed[event]
         text = f"{event} done for {quantity(done, 'data point')}"
         return f"{text} and failed {quantity(failed, 'time')}" if failed else text
 
@@ -292,7 +294,8 @@ class Attempts:
     async def provide(self, jobs: Sequence[Job]) -> FinishedBatch:
         """Run a batch of `alive` and `down` jobs, none of them outdated or previously failed."""
         assert self._provider is not None
-        began, calls = self._clock.seconds(), []
+        began = self._clock.seconds()
+        calls = []
         untouched = [(holding.started, holding.begun) for _, _, holding in jobs]
         for event, datum, holding in jobs:
             calls.append(
@@ -301,7 +304,8 @@ class Attempts:
             holding.start_hook(event, began)
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
-        seconds, due = self._clock.seconds() - began, self._hook_queue.outstanding
+        seconds = self._clock.seconds() - began
+        due = self._hook_queue.outstanding
 
         def record() -> list[AttemptResult]:
             ends = []
@@ -414,7 +418,8 @@ class Attempts:
         elif (needed := _needed(call, holding)) is None:
             ended = HookResult(0.0)
         elif needed.hook.units:
-            starting, kill = attempt(self._runner, needed), partial(self._permit.kill, call.datum)
+            starting = attempt(self._runner, needed)
+            kill = partial(self._permit.kill, call.datum)
             guarded = self._resource_table.system.exclusive
             self._starting[call.datum] = kill if guarded else starting.cancel
             ended = await starting

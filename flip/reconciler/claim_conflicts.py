@@ -55,7 +55,8 @@ class ClaimConflictCheck:
 
     def observe(self, system: str, placement: SystemPlacement) -> None:
         """Record changes to a system's candidates and placement."""
-        servers, before = placement.candidates.servers, self._servers.get(system)
+        servers = placement.candidates.servers
+        before = self._servers.get(system)
         if servers != before:
             # Startup counts as one change: peers see it as one node returning.
             changes = 1 if before is None else len(servers ^ before)

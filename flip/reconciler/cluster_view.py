@@ -221,7 +221,8 @@ class ClusterView:
             self._unknown.discard(change.member)
         if change.claims is change.claims_before:
             return []
-        before, after = change.claims_before or NO_CLAIMS, change.claims or NO_CLAIMS
+        before = change.claims_before or NO_CLAIMS
+        after = change.claims or NO_CLAIMS
         touched: list[Point] = []
         for system in {**before, **after}:
             phases = after.get(system, {})
@@ -446,7 +447,8 @@ class ClusterView:
 
     def present_claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Like `claimants`, but without peers that are absent."""
-        claimants, absent = self._claimants[system].get(datum, {}), self._roster.absent
+        claimants = self._claimants[system].get(datum, {})
+        absent = self._roster.absent
         if claimants.keys().isdisjoint(absent):
             return claimants
         return {id: phase for id, phase in claimants.items() if id not in absent}
@@ -520,7 +522,8 @@ class ClusterView:
         """Return the peers over which this node wins when both claim a data point at once."""
         found = self._outranked_peers.get(system)
         if found is None:
-            places, me = self._servers[system], self._roster.me
+            places = self._servers[system]
+            me = self._roster.me
             after = places[places.index(me) :] if me in places else ()
             ranks = {id: self.ranks.of(id) for id in self._roster.others}
             found = self._outranked_peers[system] = frozenset(
@@ -579,7 +582,8 @@ class ClusterView:
 
     def replaced(self, system: str, datum: str) -> bool:
         """Return whether this node may release a replica: unless broken, it waits for a new one."""
-        me, claims = self._roster.me, self.claimants(system, datum)
+        me = self._roster.me
+        claims = self.claimants(system, datum)
         others = self.candidates(system).servers - {me}
         waits = others and me in self.able_to_serve(system)
         return not waits or any(claims.get(id) is Phase.HELD for id in others)

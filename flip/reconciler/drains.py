@@ -90,7 +90,8 @@ class Drains:
 
         :param skipped: whether this node has missed revisions in between.
         """
-        before, self._systems = self._systems, systems
+        before = self._systems
+        self._systems = systems
         drain = self._stored()
         if skipped and drain.systems:
             known = drain.systems
@@ -139,7 +140,8 @@ class Drains:
         self._store(self._stored().undrained(systems, self._systems))
 
     def _stored(self) -> DrainState:
-        systems, scope = self._journal.drained, self._journal.drain_scope
+        systems = self._journal.drained
+        scope = self._journal.drain_scope
         if scope is not None:
             return DrainState(systems, scope.node, scope.resources)
         # Earlier versions, and the copy in the state database, list a drained node's systems.

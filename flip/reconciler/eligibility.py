@@ -83,11 +83,13 @@ class Eligibility:
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; an exclusion from all systems covers the added ones too."""
-        before, self._systems = self._systems, tuple(systems)
+        before = self._systems
+        self._systems = tuple(systems)
         removed = set(before) - set(self._systems)
         for one in [one for one in self.exclusions if one.system in removed]:
             self.remove(one.cause, one.system, one.subject)
-        added, now = [name for name in self._systems if name not in before], self.clock.seconds()
+        added = [name for name in self._systems if name not in before]
+        now = self.clock.seconds()
         for (cause, subject), (message, end) in self._general.items():
             if added and (end is None or end > now):
                 seconds = None if end is None else end - now
@@ -100,7 +102,8 @@ class Eligibility:
 
     def resume(self, memory: EligibilityMemory) -> None:
         """Continue the previous run's flap damping."""
-        end, now = memory.flapping_until, self.clock.seconds()
+        end = memory.flapping_until
+        now = self.clock.seconds()
         if end is not None and end > now:
             self.add(ExclusionCause.FLAPPING, seconds=end - now)
 

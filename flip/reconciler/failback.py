@@ -229,7 +229,8 @@ class Failback:
         membership: ClusterMembership,
         claims: Callable[[str], Mapping[str, Phase]] = lambda system: {},
     ) -> None:
-        self._me, self._revision = config.id, config.revision
+        self._me = config.id
+        self._revision = config.revision
         self._systems = {name: config.systems[name] for name in systems}
         self._eligibility = eligibility
         self._cluster_view = cluster_view
@@ -270,7 +271,8 @@ class Failback:
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
         """Apply a new configuration; a system's state follows its resources."""
-        before, self._systems = self._systems, {name: config.systems[name] for name in systems}
+        before = self._systems
+        self._systems = {name: config.systems[name] for name in systems}
         known = self._unassigned | self.states
         self.states = {
             name: self._inherit(name, origins)
@@ -289,7 +291,8 @@ class Failback:
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             self._note(name, "undrained", f"{name}: failback to {self._me}, because of 'flip move'")
         # The first revision only records the file that the nodes run.
-        skipped, self._revision = config.revision > max(1, self._revision) + 1, config.revision
+        skipped = config.revision > max(1, self._revision) + 1
+        self._revision = config.revision
         self.drains.switch(self._systems, skipped=skipped)
         self._impose()
         if moved:
@@ -315,8 +318,10 @@ class Failback:
 
         :param health: its eligibility state and penalty then, by system.
         """
-        now, found = self._eligibility.clock.seconds(), {}
-        peers, senior = frozenset(self._membership.roster.others), frozenset(self._senior)
+        now = self._eligibility.clock.seconds()
+        found = {}
+        peers = frozenset(self._membership.roster.others)
+        senior = frozenset(self._senior)
         for name, origins in system_origins(self._systems, systems).items():
             failback, (eligibility, penalty) = systems[name].failback, health[name]
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
@@ -385,10 +390,8 @@ class Failback:
         """Give a system's state machine its inputs, and report the beginning or end of a wait."""
         before = self.states[name]
         state = before if event is None else step(before, event)
-        eligibility, penalty = (
-            self._eligibility.state_without_setting(name),
-            self._eligibility.penalty(name),
-        )
+        eligibility = self._eligibility.state_without_setting(name)
+        penalty = self._eligibility.penalty(name)
         penalty += SETTING_PENALTY * self._eligibility.has(ExclusionCause.SETTING, name)
         view = self._view(name, state)
         state = step(state, OwnHealth(eligibility, penalty, view))
@@ -422,7 +425,8 @@ class Failback:
         self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState
     ) -> Peers:
         cluster = self._cluster_view
-        returned, stand_ins = cluster.returned(name), cluster.returned_stand_ins(name)
+        returned = cluster.returned(name)
+        stand_ins = cluster.returned_stand_ins(name)
         able = cluster.fit(name) | stand_ins
         fit = (id for id in able if cluster.penalty(id, name) <= state.penalty)
         waiting = state.stage is FailbackStage.WAITING

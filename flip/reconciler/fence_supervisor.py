@@ -52,8 +52,10 @@ class FenceSupervisor:
     def _update(self) -> None:
         if self._guard is None or self._guard.fencing is None or self._timers.stopped:
             return
-        eligibility, cause = self._reconciler.eligibility, ExclusionCause.NO_WATCHDOG
-        before, self._problems = self._problems, self._guard.fencing.problems()
+        eligibility = self._reconciler.eligibility
+        cause = ExclusionCause.NO_WATCHDOG
+        before = self._problems
+        self._problems = self._guard.fencing.problems()
         for system in sorted(before.keys() - self._problems.keys()):
             eligibility.remove(cause, system)
             self._alarm(AlarmCode.NO_WATCHDOG, None, system)

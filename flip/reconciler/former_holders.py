@@ -96,14 +96,17 @@ class FormerHolders:
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration, which the roster already uses."""
-        before, self._config = self._config, config
+        before = self._config
+        self._config = config
         if config.digest == before.digest:
             return
         ended = _ended(before, config)
         exclusive = _exclusive(before) if ended or self._holders else set()
-        former, self._holders = self._holders, {}
+        former = self._holders
+        self._holders = {}
         for id in self._roster.others:
-            holder, member = former.get(id, FormerHolder()), self._roster[id]
+            holder = former.get(id, FormerHolder())
+            member = self._roster[id]
             added = {
                 one
                 for name, some in ended.items()
@@ -142,7 +145,8 @@ class FormerHolders:
         self._follow_leases()
         dropped = set[ResourceSlot]().union(*(before[one] - self._claimed(one) for one in before))
         if change.state_before.present and not change.state.present:
-            waits, claimed = self._waits.items(), self._claimed(id)
+            waits = self._waits.items()
+            claimed = self._claimed(id)
             for system in sorted({one[0] for one, some in waits if some & claimed}):
                 _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
         freed = [point for point, some in self._waits.items() if some & dropped] if dropped else []
@@ -226,7 +230,8 @@ class FormerHolders:
         return record is not None and record.config_digest == self._config.digest
 
     def _update(self, id: str) -> None:
-        holder, claims = self._holders[id], self._roster[id].claims
+        holder = self._holders[id]
+        claims = self._roster[id].claims
         if id in self._roster.left or id in self._roster.confirmed:
             holder.claimed = set()
             del self._holders[id]

@@ -340,7 +340,8 @@ class HookQueue:
         :param gathered: the caller's batch of hooks to start together; it counts towards the limit.
         :param downs: a stricter concurrency limit for releases.
         """
-        since, most = self._clock.seconds(), self._concurrency()
+        since = self._clock.seconds()
+        most = self._concurrency()
         limits = {HookPriority.LAPSED: math.inf, HookPriority.ALIVE: most}
         releases = min(most, downs)
         while self._heap:

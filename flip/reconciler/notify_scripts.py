@@ -214,7 +214,8 @@ class NotifyScriptRunner:
         """Apply a new configuration; only a system's first scripts are told the present role."""
         for name, system in self._systems.items():
             system.removed = name not in hooks
-        listed, found = {}, []
+        listed = {}
+        found = []
         for name in hooks:
             scripts = scripts_of(config, name, hooks[name])
             if not scripts:
@@ -322,7 +323,8 @@ class NotifyScriptRunner:
 
         Only then do its scripts make up for the failure; any other service would be left running.
         """
-        former, affects = failed.subject, failed.item.affects
+        former = failed.subject
+        affects = failed.item.affects
         services = {one for one in affects if one.startswith(SERVICE)}
         return (
             self._systems[former].removed
@@ -372,7 +374,8 @@ class NotifyScriptRunner:
         if self._leaving:
             self._stop_released()
             return  # a master that stops does not become a backup first
-        held, listing = self._held(), self._listing
+        held = self._held()
+        listing = self._listing
         # `notify_backup` would stop the service of a resource that is held under its former name.
         early = {
             successor for name in held for successor in listing.successors(name, held[name])

@@ -149,7 +149,8 @@ class OrphanedResources:
         for step in _steps(list(reversed(self._left.values()))):
             self.hook_began = self._clock.seconds()
             await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in step])
-        self._running, self.hook_began = False, None
+        self._running = False
+        self.hook_began = None
         if self._left:
             self._timers.start(pause(self._rounds), self.act)
 

@@ -86,7 +86,8 @@ class Pauses:
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
-        before, self._systems = self._systems, systems
+        before = self._systems
+        self._systems = systems
         if self._ends:
             self._ends = {
                 name: max(ends)

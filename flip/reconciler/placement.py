@@ -111,8 +111,11 @@ class SystemPlacement:
 
     def update(self) -> list[str]:
         """Recompute the placement if necessary; return the affected data points."""
-        owners, wanted, provisional = self.owners, self.wanted, self.provisional
-        urgent, stand_ins = self._urgent, self._stand_ins
+        owners = self.owners
+        wanted = self.wanted
+        provisional = self.provisional
+        urgent = self._urgent
+        stand_ins = self._stand_ins
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
             self._place_replicated()
@@ -128,7 +131,8 @@ class SystemPlacement:
         if self.owners is owners and self.wanted is wanted and self.provisional is provisional:
             return []
         mine = (self.wanted ^ wanted) | (self.provisional ^ provisional)
-        now, then = self.owners.get, owners.get
+        now = self.owners.get
+        then = owners.get
         return [one for one in self._system.data if one in mine or now(one) != then(one)]
 
     def next_owner(self, datum: str) -> str | None:
@@ -136,7 +140,8 @@ class SystemPlacement:
 
         Only one working holder waits for an intended owner that is outdated (R7).
         """
-        owner, view = self.owners.get(datum), self._cluster_view
+        owner = self.owners.get(datum)
+        view = self._cluster_view
         if not view.ranks.differing():
             return owner
         holding = self._resource_table.holdings.get(datum)
@@ -209,7 +214,8 @@ class SystemPlacement:
 
     def _place(self, eligible: frozenset[str]) -> None:
         self.stop()
-        self._eligible, self._stayed = eligible, False
+        self._eligible = eligible
+        self._stayed = False
         self._assign(self.compute_owners(eligible))
 
     def compute_owners(self, eligible: frozenset[str]) -> dict[str, str]:
@@ -221,8 +227,10 @@ class SystemPlacement:
     def _stay(self) -> None:
         """Keep each data point with its current owner, because no node is healthy."""
         self.stop()
-        self._eligible, self._stayed = self.candidates.servers, True
-        name, mine = self._system.name, self._resource_table.claims()
+        self._eligible = self.candidates.servers
+        self._stayed = True
+        name = self._system.name
+        mine = self._resource_table.claims()
 
         def claims(datum: str) -> dict[str, Phase]:
             own = {self._me: mine[datum]} if datum in mine else {}
@@ -245,12 +253,15 @@ class SystemPlacement:
 
     def _place_replicated(self) -> None:
         """Place a replicated system: this node wants every data point unless it is excluded."""
-        name, data, view = self._system.name, self._system.data, self._cluster_view
+        name = self._system.name
+        data = self._system.data
+        view = self._cluster_view
         state = view.eligibility_states(name).get(self._me, EligibilityState.FIT)
         if replicates(self._me, state, view.penalty(self._me, name), self.candidates):
             own = frozenset(data)
         else:
-            mine, chosen = self._resource_table.claims(), self.candidates
+            mine = self._resource_table.claims()
+            chosen = self.candidates
             own = frozenset(
                 one
                 for one in (data if chosen.way is PlacementMode.STAY else mine)
@@ -267,7 +278,8 @@ class SystemPlacement:
             self.wanted = own
 
     def _assign(self, owners: dict[str, str]) -> None:
-        before, self.owners = self.owners, owners
+        before = self.owners
+        self.owners = owners
         self._report(before)
         self.wanted = frozenset(datum for datum, owner in owners.items() if owner == self._me)
 
@@ -278,7 +290,9 @@ class SystemPlacement:
         working holder stays there until then. The others are placed as if the peer were down, and
         handed over when it is ready.
         """
-        view, name, me = self._cluster_view, self._system.name, self._me
+        view = self._cluster_view
+        name = self._system.name
+        me = self._me
         able = view.stand_ins(name)
         if able != self._able or replaced:
             self._able = able
@@ -293,7 +307,9 @@ class SystemPlacement:
         self._urgent = stands_in and me not in able | view.able_to_serve(name)
 
     def _report(self, before: Mapping[str, str]) -> None:
-        now, then, data = self.owners.get, before.get, self._system.data
+        now = self.owners.get
+        then = before.get
+        data = self._system.data
         moving = list(compress(data, map(ne, map(now, data), map(then, data))))
         if len(moving) > LISTED:
             moves = Counter(zip(map(then, moving), map(now, moving), strict=True))

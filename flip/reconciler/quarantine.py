@@ -133,7 +133,8 @@ class Quarantine:
         self._cluster_view = cluster_view
         self._journal = journal
         self._name = resource_table.system.name
-        self._system, self._hooks = resource_table.system, resource_table.hooks
+        self._system = resource_table.system
+        self._hooks = resource_table.hooks
         self._version = _checksum(self._system, self._hooks)
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
         self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
@@ -189,7 +190,9 @@ class Quarantine:
     def resume(self, memory: QuarantineMemory) -> None:
         """Continue the previous run's state, under the present configuration."""
         self.state = step(memory.state, QuarantineEvent.RESTARTED, self._clock.seconds())
-        self._version, self._tolerated, self._resumed = memory.version, memory.tolerated, True
+        self._version = memory.version
+        self._tolerated = memory.tolerated
+        self._resumed = True
         self.given_up, self._losses = dict(memory.given_up), dict(memory.losses)
         self._vanished = _vanished(memory)
         if isinstance(self.state.stage, Quarantined):
@@ -210,7 +213,8 @@ class Quarantine:
 
     def switch(self) -> None:
         """Apply the resource table's new configuration."""
-        system, hooks = self._resource_table.system, self._resource_table.hooks
+        system = self._resource_table.system
+        hooks = self._resource_table.hooks
         if not system.data:
             return  # it is being emptied, and its successor inherits the state
         outlasts = self.outlasts(system, hooks)
@@ -302,7 +306,8 @@ class Quarantine:
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""
-        before, self._unfit = self._unfit, self._eligibility.unhealthy(self._name)
+        before = self._unfit
+        self._unfit = self._eligibility.unhealthy(self._name)
         for one in sorted(before.keys() - self._unfit.keys()):
             self._feed(Resolved(f"{one.cause.name} {one.subject}", before[one]))
         failed = self._failed(self._resource_table.system)
@@ -318,7 +323,8 @@ class Quarantine:
 
     def _tick(self, due: float) -> None:
         now = max(due, self._clock.seconds())  # rounding may make a timer fire early
-        stage, system = self.state.stage, self._resource_table.system
+        stage = self.state.stage
+        system = self._resource_table.system
         if isinstance(stage, Free):
             tick = QuarantineTick(system.retry_after, steady=False, served=False, disturbs=False)
             self._become(step(self.state, tick, now))
@@ -350,7 +356,9 @@ class Quarantine:
 
         :param what: describes the failure in place of its cause, if a quarantine begins.
         """
-        before, stage, self.state = self.state.stage, state.stage, state
+        before = self.state.stage
+        stage = state.stage
+        self.state = state
         record = QuarantineRecord(state.trust, self._version if state.trust < 0 else 0)
         if record != self._journal.trust(self._name):
             self._journal.remember_trust(self._name, record)

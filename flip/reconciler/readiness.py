@@ -180,7 +180,8 @@ class Readiness:
         self._become(step(self.state, tick, now))
 
     def _become(self, state: NodeState) -> None:
-        before, self.state = self.state, state
+        before = self.state
+        self.state = state
         if state != before:
             self._scheduler.ask()  # first, so that eligibility is published before the gate opens
         self._schedule()

@@ -73,7 +73,8 @@ class Reannouncer:
             # A returning peer may have held its claimed data points throughout its absence.
             touched = [*touched, *((name, datum) for name in claims for datum in claims[name])]
         for name, data in by_system(touched).items():
-            reconciler, phases = self._systems.get(name), claims.get(name, {})
+            reconciler = self._systems.get(name)
+            phases = claims.get(name, {})
             if reconciler is None or not reconciler.single_owner:
                 continue
             reconciler.announce(filterfalse(phases.__contains__, data))  # the peer released these
@@ -131,7 +132,8 @@ def _has_gap(change: Change) -> bool:
     That takes three record versions: taking, releasing and dropped. A restart is not a gap, because
     the new run claims everything that the previous one may have held.
     """
-    record, before = change.record, change.record_before
+    record = change.record
+    before = change.record_before
     if record is None or before is None or record.boot != before.boot:
         return False
     return record.version - before.version >= 3

@@ -156,7 +156,8 @@ class Reconciler:
             config, clock, self.cluster_view, journal, watch=self.mismatch
         )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
-        answered, monitored = tracker.last_direct_ack, membership.detector.monitors
+        answered = tracker.last_direct_ack
+        monitored = membership.detector.monitors
         self._reannouncer = Reannouncer(
             self.systems, self.cluster_view, clock, answered, config, monitored
         )
@@ -166,8 +167,12 @@ class Reconciler:
 
     def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
         """Create the reconciler for one system."""
-        clock, scheduler, cluster_view = self._clock, self._scheduler, self.cluster_view
-        id, journal, ownership = self._config.id, self._journal, self.ownership
+        clock = self._clock
+        scheduler = self._scheduler
+        cluster_view = self.cluster_view
+        id = self._config.id
+        journal = self._journal
+        ownership = self.ownership
         resource_table = ResourceTable(id, system, hooks, journal, ownership, self.replacements)
         permit = self._grants.permits.get(system.name)
         return SystemReconciler(
@@ -212,10 +217,13 @@ class Reconciler:
         :param config: the result of `prepare`, as is `hooks`.
         :param vacated: called when an outgoing system is empty and `prepare` must be called again.
         """
-        self._config, self._vacated = config, vacated
-        histories, self._histories = self._histories, {}
+        self._config = config
+        self._vacated = vacated
+        histories = self._histories
+        self._histories = {}
         listed = [config.systems[name] for name in hooks]
-        left, leaving = self.cluster_view.switch(config), self.readiness.leaving
+        left = self.cluster_view.switch(config)
+        leaving = self.readiness.leaving
         self.eligibility.switch(hooks)
         self.readiness.switch(**readiness_timing(config, listed))
         self._conflict_check.switch(propagation_time(config, listed))
@@ -362,7 +370,9 @@ class Reconciler:
 
         :raises CannotRelease: this node does not claim the data point, or is serving it.
         """
-        point, name, me = (system, datum), f"{system}: {datum}", self._config.id
+        point = (system, datum)
+        name = f"{system}: {datum}"
+        me = self._config.id
         reconciler = self.systems.get(system)
         phase = reconciler.claims().get(datum) if reconciler is not None else None
         holding = reconciler.holdings.get(datum) if reconciler is not None else None
@@ -442,7 +452,8 @@ class Reconciler:
         if self._membership.has_quorum != self._had_quorum:
             # Without quorum, this node cannot see which peers announce the same resources.
             self._had_quorum = self._membership.has_quorum
-            ticket, self._ticket = self._ticket, None
+            ticket = self._ticket
+            self._ticket = None
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
                 self._reannouncer.repeat()
         self.readiness.update()
@@ -508,7 +519,8 @@ class Reconciler:
             self._ending = frozenset()
             self._timers.ensure(0, self._vacated)
         if self._emptied and not self.claims():
-            emptied, self._emptied = self._emptied, []
+            emptied = self._emptied
+            self._emptied = []
             for waiting in emptied:
                 waiting.callback(None)
 
@@ -566,7 +578,8 @@ class Reconciler:
 
 def outlives(reconciler: SystemReconciler, config: Config) -> bool:
     """Return whether a system's reconciler can continue under a new configuration."""
-    before, name = reconciler.system, reconciler.system.name
+    before = reconciler.system
+    name = reconciler.system.name
     return name in config.me.systems and not is_recreated(before, config.systems[name])
 
 

@@ -29,7 +29,8 @@ class Replacements:
     def __init__(
         self, systems: Systems = MappingProxyType({}), hooks: Hooks = MappingProxyType({})
     ) -> None:
-        self._systems, self._hooks = systems, hooks
+        self._systems = systems
+        self._hooks = hooks
         self._listers: dict[str, set[str]] | None = None
         # By system and resource, all systems that listed the resource when that one last did.
         self._former: dict[tuple[str, str], set[str]] = {}
@@ -38,7 +39,9 @@ class Replacements:
         """Apply a new configuration."""
         if systems != self._systems:
             self.recall(self._systems)
-        self._systems, self._hooks, self._listers = systems, hooks, None
+        self._systems = systems
+        self._hooks = hooks
+        self._listers = None
 
     def recall(self, earlier: Systems) -> None:
         """Note the systems of an earlier configuration."""

@@ -53,7 +53,8 @@ class ResourceTable:
     def claims(self) -> Phases:
         """Return this node's claims."""
         if self._changed:
-            self._claims, self._changed = self._claims.amended(self._changed), {}
+            self._claims = self._claims.amended(self._changed)
+            self._changed = {}
         return self._claims
 
     def errors(self) -> dict[str, str]:
@@ -248,7 +249,8 @@ class ResourceTable:
         self, datum: str, down: tuple[str, ...], members: tuple[str, ...], config: str
     ) -> bool:
         """Return whether a resource that was acquired like this can stay active."""
-        provided, service = self.hooks["down"].provided, service_of(self.system)
+        provided = self.hooks["down"].provided
+        service = service_of(self.system)
         old = recorded(Hook.of_record(down), members, config)
         if not down:  # its program was missing
             old = old._replace(service=service)
@@ -267,7 +269,9 @@ class ResourceTable:
 
         :param now: the time in seconds.
         """
-        name, phase, records = self.system.name, Phase.TAKING, []
+        name = self.system.name
+        phase = Phase.TAKING
+        records = []
         for datum in data:
             self.holdings[datum] = Holding(phase, taken=now, recorded=True, fresh=True)
             self._changed[datum] = phase
@@ -367,14 +371,16 @@ class ResourceTable:
             # If both `alive` and `down` seem to fail with the recorded config, alternate with the
             # current one.
             if old.down and not (old.down == hook.recorded and persistent):
-                hook, config = Hook.of_record(old.down), old.config
+                hook = Hook.of_record(old.down)
+                config = old.config
         call = self._call("down", datum, hook, members, config)
         return call if old is None else call._replace(timeout=max(call.timeout, holding.timeout))
 
     def _call(
         self, event: str, datum: str, hook: Hook, members: tuple[str, ...], config: str
     ) -> HookCall:
-        name, timeout = self.system.name, self.system.hook_timeout
+        name = self.system.name
+        timeout = self.system.hook_timeout
         if hook.units and event != "check":
             timeout = UNLIMITED
         return HookCall(hook, event, name, datum, config, self._me, timeout, members)
@@ -385,7 +391,9 @@ class ResourceTable:
         down, (members, config) = self._down, self.present(datum)
         if holding.outdated is not None:
             call = self.down(datum, holding)
-            down, members, config = call.hook.recorded, call.members, call.config
+            down = call.hook.recorded
+            members = call.members
+            config = call.config
         if holding.fresh or holding.vague:
             phase = Phase.TAKING  # never seen live, regardless of the current phase
         elif phase is Phase.TAKING and holding.started:

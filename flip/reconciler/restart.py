@@ -150,7 +150,8 @@ class RestartConditions:
 
     def peers(self) -> list[str]:
         """Return the peers that could vote against this node while it restarts."""
-        roster, reachable = self._membership.roster, self._membership.quorum_tracker.reachable
+        roster = self._membership.roster
+        reachable = self._membership.quorum_tracker.reachable
         return [id for id in roster.others if roster.present(id) and reachable.get(id, True)]
 
     def ahead(self, *, handing_over: bool) -> list[str]:
@@ -218,7 +219,8 @@ class RestartConditions:
 
     def untaken(self, vacated: Collection[str]) -> str | None:
         """Return which of these systems has a data point that no peer holds yet, or None."""
-        view, systems = self._reconciler.cluster_view, self._reconciler.systems
+        view = self._reconciler.cluster_view
+        systems = self._reconciler.systems
         for name in sorted(vacated):
             data = systems[name].system.data if name in systems and not view.alone(name) else ()
             if any(Phase.HELD not in view.claims(name, datum).values() for datum in data):
@@ -260,8 +262,10 @@ class RestartConditions:
         The only server of a system has no better moment to wait for, so it only needs the quorum
         with which it acquires the resources again.
         """
-        view, config = self._reconciler.cluster_view, self._membership.config
-        peers, has_quorum = self.peers(), self._membership.has_quorum
+        view = self._reconciler.cluster_view
+        config = self._membership.config
+        peers = self.peers()
+        has_quorum = self._membership.has_quorum
         for name in names:
             system = self._reconciler.systems[name]
             if Phase.HELD not in system.claims().values():
@@ -278,12 +282,14 @@ class RestartConditions:
 
         A system that needs all of its voters has no better moment to wait for.
         """
-        config, peers = self._membership.config, self.peers()
+        config = self._membership.config
+        peers = self.peers()
         served = {name for name, _ in self._reconciler.cluster_view.claimed()}
         for name, system in config.systems.items():
             if not (system.exclusive and config.id in system.voters):
                 continue
-            needed, others = majority(len(system.voters)), {*system.voters} - {config.id}
+            needed = majority(len(system.voters))
+            others = {*system.voters} - {config.id}
             slack = LeaseTerms.of(system).permit * (1 - 1 / RENEWALS)
             in_use = name in served or name in self._reconciler.claims()
             lost = len(others & {*peers}) == needed - 1 and len(others) >= needed
@@ -391,7 +397,8 @@ class GracefulRestart:
         memories: Memories | None = None,
     ) -> RestartTicket:
         """Return the node's current state, for its next run."""
-        systems, state = self._reconciler.systems, self._reconciler.eligibility.state
+        systems = self._reconciler.systems
+        state = self._reconciler.eligibility.state
         holdings = (one for system in systems.values() for one in system.holdings.values())
         unsure = frozenset(one for one in systems if Phase.UNSURE in systems[one].claims().values())
         return RestartTicket(
@@ -410,7 +417,8 @@ class GracefulRestart:
     def _feed(self, input: Input) -> None:
         """Advance the stage, and make the node show what the new stage implies."""
         self._inputs += 1
-        before, stage = self.stage, advance(self.stage, input)
+        before = self.stage
+        stage = advance(self.stage, input)
         self.stage = stage
         wanted = self._conditions.to_hand_over() if stage is Stage.RELEASING else ()
         self._vacate({*self._vacated, *wanted} if stage.begun else ())
@@ -423,8 +431,10 @@ class GracefulRestart:
 
     def _vacate(self, names: Iterable[str]) -> None:
         """Vacate those of the given systems that cannot stay, and no others."""
-        systems, readiness = self._reconciler.systems, self._reconciler.readiness
-        before, eligibility = self._vacated, self._reconciler.eligibility
+        systems = self._reconciler.systems
+        readiness = self._reconciler.readiness
+        before = self._vacated
+        eligibility = self._reconciler.eligibility
         self._vacated = frozenset(
             name for name in names if name in systems and must_hand_over(systems[name].system)
         )
@@ -438,7 +448,8 @@ class GracefulRestart:
 
     def _refuse_losses(self, input: Input) -> None:
         """Raise `CannotRestart` if the step that follows `input` would end a service."""
-        stage, conditions = advance(self.stage, input), self._conditions
+        stage = advance(self.stage, input)
+        conditions = self._conditions
         loss = None
         if stage in (Stage.RELEASING, Stage.HANDING_OVER):
             released = conditions.to_hand_over() if stage is Stage.RELEASING else self._halted
@@ -471,7 +482,8 @@ class GracefulRestart:
         return Input.PROCEED
 
     async def _wait(self) -> Input | None:
-        now, ahead = self._clock.seconds(), self._ahead()
+        now = self._clock.seconds()
+        ahead = self._ahead()
         releasing = self._releasing()
         if ahead or releasing:
             self._limit = max(self._limit, now + AFTER_RELEASE)
@@ -495,7 +507,8 @@ class GracefulRestart:
 
     async def _confirm(self) -> Input | None:
         """Wait until every peer has answered a ping with the announcement, and look again."""
-        conditions, last_ack = self._conditions, self._membership.quorum_tracker.last_direct_ack
+        conditions = self._conditions
+        last_ack = self._membership.quorum_tracker.last_direct_ack
         announced = self._announced
         await self._notify_silent_peers()
         while silent := [id for id in conditions.peers() if last_ack.get(id, -1.0) <= announced]:
@@ -522,7 +535,8 @@ class GracefulRestart:
 
     async def _notify_silent_peers(self) -> None:
         """Try TCP, because only this daemon's answers keep such a peer from using its witness."""
-        membership, limit = self._membership, self._clock.seconds() + TCP_LIMIT
+        membership = self._membership
+        limit = self._clock.seconds() + TCP_LIMIT
         outvoted = membership.witness is not None and membership.has_quorum
         silent = membership.quorum_tracker.unreachable() if outvoted else []
         for id in silent:

@@ -147,7 +147,8 @@ def rival(state: RoleState, view: RoleView) -> str | None:
     that has not been demoted lacks that owner's writes, and never replaces it, even if it has been
     removed from the configuration.
     """
-    term, peers = state.term, {id: peer for id, peer in view.peers.items() if peer.listed}
+    term = state.term
+    peers = {id: peer for id, peer in view.peers.items() if peer.listed}
     owner = peers.get(term.owner)
     if owner is not None and (owner.present or state.served):
         stepped_down = owner.role in STEPPED_DOWN and owner.term >= term  # not an older report

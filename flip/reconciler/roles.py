@@ -86,7 +86,8 @@ class Roles:
 
     def resume(self, memory: RolesMemory) -> None:
         """Continue the previous run; `switch` must be called next."""
-        self.states, self._resources = dict(memory.states), memory.resources
+        self.states = dict(memory.states)
+        self._resources = memory.resources
 
     def switch(self, config: Config) -> None:
         """Apply a configuration, at the start and after each change."""
@@ -209,10 +210,13 @@ class Roles:
         return [id for id in holders if id in self._cluster_view.ranks.behind()]
 
     def _view(self, name: str, *, voted_down: bool = False) -> RoleView:
-        membership, listed = self._membership, self._config.servers_of(name)
-        roster, peers = membership.roster, {}
+        membership = self._membership
+        listed = self._config.servers_of(name)
+        roster = membership.roster
+        peers = {}
         for id in roster.others:
-            member, present = roster[id], roster.present(id)
+            member = roster[id]
+            present = roster.present(id)
             report = role_report(member.record, name)
             peers[id] = RolePeer(
                 report.role,

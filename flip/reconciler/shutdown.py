@@ -255,7 +255,8 @@ class Shutdown:
 
     def _handed_over(self, held: Mapping[str, Mapping[str, Phase]]) -> bool:
         """Return whether peers hold every released data point that they can take over."""
-        systems, view = self._reconciler.systems, self._reconciler.cluster_view
+        systems = self._reconciler.systems
+        view = self._reconciler.cluster_view
         return all(
             Phase.HELD in view.claims(name, datum).values()
             for name, data in held.items()

@@ -48,11 +48,10 @@ class Situations:
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
-        name, placement = self.system.name, self.placement
-        permitted, checked = (
-            self.permit.permitted(datum),
-            self.conflict_check.is_complete(name, datum),
-        )
+        name = self.system.name
+        placement = self.placement
+        permitted = self.permit.permitted(datum)
+        checked = self.conflict_check.is_complete(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, self._rivals(datum), permitted, checked))
         if permitted and holding.phase is Phase.UNSURE and self._waits(datum, holding):
@@ -102,7 +101,8 @@ class Situations:
 
     def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a possible leftover may be the VIP of a peer on this host (R4)."""
-        view, name = self.cluster_view, self.system.name
+        view = self.cluster_view
+        name = self.system.name
         if holding.phase not in (None, Phase.UNSURE) or not view.cohosts.of(name):
             return False
         claims = view.claims(name, datum)
@@ -137,7 +137,9 @@ class Situations:
     def _situation(
         self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, checked: bool
     ) -> Situation:
-        cluster_view, placement, name = self.cluster_view, self.placement, self.system.name
+        cluster_view = self.cluster_view
+        placement = self.placement
+        name = self.system.name
         idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
         begins = idle and checks_conflicts(self.system)
         assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)

@@ -27,7 +27,8 @@ from flip.programs.runner import HookProcesses
 from flip.reconciler.local_ownership import LocalOwnership, Resource
 from flip.reconciler.replacements import Hooks
 
-ACQUIRE, RELEASE = "on_acquire", "on_release"
+ACQUIRE = "on_acquire"
+RELEASE = "on_release"
 STARTUP_GRACE = 3.0  # seconds for a starting node to regain a resource without `on_release`
 RULES = QueueRules(AlarmCode.STATE_HOOK_FAILED, backlog=1, retries=True)
 
@@ -150,7 +151,8 @@ class StateHooks:
 
     async def stop(self, limit: float | None = None) -> None:
         """Release everything; the next start completes the rest. See `ProgramQueue.drain`."""
-        held, self._held = self._held, {}
+        held = self._held
+        self._held = {}
         for system, member in held:
             self._changed(system, (member,))
         await self._queue.drain(limit)
@@ -203,7 +205,8 @@ class StateHooks:
 
     def explain(self, failed: Sequence[_Job]) -> str:
         """Return the alarm message for one system."""
-        first, members = failed[0], few([job.item for job in failed], 5)
+        first = failed[0]
+        members = few([job.item for job in failed], 5)
         return f"{first.subject}: a state hook fails for {members} ({first.state}: {first.error})"
 
     def _configure(self, config: Config, hooks: Hooks) -> set[tuple[str, str]]:
@@ -266,7 +269,8 @@ class StateHooks:
 
     def _batch(self, fresh: Sequence[_Job]) -> list[_Job]:
         first = min(fresh, key=lambda job: job.state == ACQUIRE)
-        kind, size = (first.state, self._program(_resource(first))), 0
+        kind = (first.state, self._program(_resource(first)))
+        size = 0
         batch: list[_Job] = []
         for job in fresh:
             resource = _resource(job)

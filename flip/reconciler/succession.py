@@ -44,7 +44,8 @@ class Succession:
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration. A release can outlast several of them."""
-        before, self._config = self._config, config
+        before = self._config
+        self._config = config
         lost, gained = changed_slots(before.systems, config.systems)
         self._lost = (self._lost | lost) - gained
         self._block(gained)
@@ -78,7 +79,8 @@ class Succession:
     def _examine(self) -> list[Point]:
         """Forget the slots that no peer has any more; return the data points that may be free."""
         view = self._cluster_view
-        touched, self._touched = self._touched, set()
+        touched = self._touched
+        self._touched = set()
         peers = view.absent(), view.unknown(), set(view.ranks.differing())  # inputs of `_holders`
         if peers == self._peers:
             changed = [slot for point in touched for slot in self._lost_in[point]]
@@ -140,7 +142,8 @@ class Succession:
 
     def _holders(self, former: ResourceSlot) -> Iterator[str]:
         """Yield the present peers that may still have a resource in its former data point."""
-        view, system = self._cluster_view, self._config.systems.get(former.system)
+        view = self._cluster_view
+        system = self._config.systems.get(former.system)
         # A data point that has only lost a member is released, and then claimed again.
         remains = system is not None and former.datum in system.points
         for id, phase in view.present_claimants(former.system, former.datum).items():

@@ -122,7 +122,8 @@ class SystemReconciler:
 
     def switch(self, config: Config, hooks: Mapping[str, Hook], *, leaving: bool = False) -> None:
         """Apply a new configuration; running hooks continue."""
-        system, shared = config.systems[self.system.name], not self.single_owner
+        system = config.systems[self.system.name]
+        shared = not self.single_owner
         if (system, hooks) != (self.system, self._resource_table.hooks):
             repaired = hooks["down"].runnable and not self.hooks["down"].runnable
             self._configure(system)
@@ -247,7 +248,9 @@ class SystemReconciler:
         self._mark_own(data)
 
     def _mark_own(self, data: Iterable[str]) -> None:
-        wanted, provisional, holdings = self.wanted, self.placement.provisional, self.holdings
+        wanted = self.wanted
+        provisional = self.placement.provisional
+        holdings = self.holdings
         self.mark([one for one in data if one in wanted or one in provisional or one in holdings])
 
     def mark_all(self) -> None:
@@ -381,7 +384,9 @@ class SystemReconciler:
 
     def _consider_new(self, data: Iterable[str], now: Situations) -> None:
         """Decide on data points without local state, which can only be claimed or left alone."""
-        wanted, provisional, blank = self.wanted, self.placement.provisional, Holding()
+        wanted = self.wanted
+        provisional = self.placement.provisional
+        blank = Holding()
         waiting = self.overlapped if self.system.units else ()
         # A data point that is neither wanted nor present needs no decision, so it is seldom marked.
         # In a large cluster, that is most of them.
@@ -422,7 +427,8 @@ class SystemReconciler:
     def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
         if datum in self.overlapped and self.system.units and not holding.recorded:
             return
-        step, runnable = now.step(datum, holding), now.equipped or holding.outdated is not None
+        step = now.step(datum, holding)
+        runnable = now.equipped or holding.outdated is not None
         table = self._resource_table
         if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):
             step = Step.WITHDRAW
@@ -452,7 +458,8 @@ class SystemReconciler:
             self.mark((datum,))  # no peer to consult: proceed once the claim is published
 
     def _situations(self) -> Situations:
-        ending, table = self.ending or (self._releases and self.acting), self._resource_table
+        ending = self.ending or (self._releases and self.acting)
+        table = self._resource_table
         return Situations(
             self.system,
             self._cluster_view,
@@ -501,7 +508,9 @@ class SystemReconciler:
         """Start the queued hooks that may run now; their claims must already be published."""
         together: list[Job] = []
         unrecorded: list[str] = []
-        now, holdings, provided = self._situations(), self.holdings, self._attempts.provided
+        now = self._situations()
+        holdings = self.holdings
+        provided = self._attempts.provided
         downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
         for datum in self._hook_queue.ready(together, downs):
             holding = holdings.get(datum)
@@ -563,7 +572,8 @@ class SystemReconciler:
 
     def _ended(self, ends: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
         """Record hook results, and mark the data points that need a new decision."""
-        gone, due = [], []
+        gone = []
+        due = []
         for end, (_, datum, holding) in zip(ends, jobs, strict=True):
             if end is AttemptResult.HELD and holding.phase is Phase.TAKING:
                 if holding.begun:  # otherwise a verification has found it active
@@ -590,7 +600,8 @@ class SystemReconciler:
     def _awaited(self, released: Iterable[str]) -> list[str]:
         """Return the unserved data points whose next owner is ready to acquire them."""
         data = [datum for datum in released if not self._is_served(datum)]
-        next_owner, name = self.placement.next_owner, self.system.name
+        next_owner = self.placement.next_owner
+        name = self.system.name
         samples = {id: datum for datum in data if (id := next_owner(datum)) is not None}
         ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
         return [datum for datum in data if next_owner(datum) in ready]

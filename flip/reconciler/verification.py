@@ -347,7 +347,8 @@ class Verification:
             self._journal.note_event("drift", text, EventDetails(name, (datum,)))
 
     def _report_summary(self) -> None:
-        gone, self._gone = self._gone, 0
+        gone = self._gone
+        self._gone = 0
         if gone > LISTED:
             name = self._resource_table.system.name
             text = f"{name}: {gone} data points were missing; running the alive hook again"

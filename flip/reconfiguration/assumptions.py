@@ -23,25 +23,29 @@ from flip.wire.eligibility import (
 from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Record, Unservable
 
-SILENT, OBJECTING = "did not answer", "cannot use the configuration"
+SILENT = "did not answer"
+OBJECTING = "cannot use the configuration"
 
 
 def forecast_of(change: Proposal, id: str) -> Forecast:
     """Return a present node's forecast, with an outlook for each of its systems."""
-    answer, record = change.answers.get(id), change.records.get(id)
+    answer = change.answers.get(id)
+    record = change.records.get(id)
     if answer is not None and (sent := answer.forecast) is not None:
         # Each side derives the systems from the same revision, unless their versions disagree.
         unknown = Outlook(EligibilityState.FAILING, 0, SILENT, (), (Impediment(SILENT, (), False),))
         outlooks = dict.fromkeys(change.final.systems, unknown) | sent.outlooks
         return structs.replace(sent, outlooks=outlooks)
-    before, after = _systems(change.before, id), _systems(change.settled, id)
+    before = _systems(change.before, id)
+    after = _systems(change.settled, id)
     released = {}
     for name, system in before.items():
         data = outdated(system, after.get(name))
         if answer is not None and name in after:
             data.update(_respelled(system, after[name]))
         released[name] = tuple(sorted(data))
-    outlooks, undrained = {}, _undrained(record, before, after)
+    outlooks = {}
+    undrained = _undrained(record, before, after)
     for name, system in after.items():
         outlook = _gossiped(record, name)
         unchanged = name in before and _terms(before[name]) == _terms(system)
@@ -85,7 +89,8 @@ def _respelled(before: System, after: System) -> Iterator[str]:
     """Yield the VIPs that an older node releases because their place is written differently."""
     for datum in before.data if before.provider and before != after else ():
         if datum in after.points:
-            old, new = before.points[datum].config, after.points[datum].config
+            old = before.points[datum].config
+            new = after.points[datum].config
             if any(old.get(name) != new.get(name) for name in PLACE):
                 yield datum
 

@@ -49,7 +49,9 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import RESTART_GRACE, ConsensusResponse, Record, Status
 
-IN_FORCE, NOT_ASKED, OVERTAKEN = "in force", "not asked", "overtaken"
+IN_FORCE = "in force"
+NOT_ASKED = "not asked"
+OVERTAKEN = "overtaken"
 ATTEMPTS = 10  # while concurrent changes keep invalidating the review
 KEY_WAIT, KEY_POLL = 30.0, 0.1  # seconds for which `drop_key` waits for a rotation to complete
 NEW_FILE = "the new file"
@@ -173,7 +175,8 @@ class ConfigCommands:
 
     def predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""
-        consensus, config = self.consensus, self._node.parts.config
+        consensus = self.consensus
+        config = self._node.parts.config
         if not consensus.number:
             return first(consensus.shared, dict.fromkeys(config.servers, ""))
         revision = decode(consensus.predecessor)
@@ -196,7 +199,8 @@ class ConfigCommands:
 
     async def suits_host(self, file: Values) -> bool:
         """Return whether this host alone finds that it can serve as well under a file as now."""
-        now, reloader = self.predecessor(), self._reloader
+        now = self.predecessor()
+        reloader = self._reloader
         try:
             wanted = await reloader.in_thread(with_file, now, encode(now), file)
             if await reloader.examine(wanted):
@@ -215,7 +219,8 @@ class ConfigCommands:
 
     async def _vouching(self, file: Values, answers: Container[str]) -> list[str]:
         """Before the first revision, return the silent peers that run or have approved a file."""
-        parts, reloader = self._node.parts, self._reloader
+        parts = self._node.parts
+        reloader = self._reloader
         roster = parts.membership.roster
         silent = [id for id in roster.others if roster.present(id) and id not in answers]
         if self.consensus.number or not silent:
@@ -238,7 +243,8 @@ class ConfigCommands:
         :raises ConfigError: it cannot follow the committed configuration, even by force.
         :raises CannotAgree: it has a revoked key.
         """
-        consensus, parts = self.consensus, self._node.parts
+        consensus = self.consensus
+        parts = self._node.parts
         now = with_revoked(now or self.predecessor(), await self._former_keys())
         wanted = await self._reloader.in_thread(_successor, now, encode(now), file, move, failback)
         if not {*wanted.keys}.isdisjoint(now.revoked):
@@ -263,7 +269,8 @@ class ConfigCommands:
         if wanted.leaving and 2 * len({*present} & {*wanted.wanted}) > len(wanted.wanted):
             departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
             present = [*filter(consensus.acceptor_set.present, present)]  # one may have left since
-        held, records = _claims_of(roster, present), _records_of(roster, present)
+        held = _claims_of(roster, present)
+        records = _records_of(roster, present)
         change = effects.Proposal(
             before, after, final, held, present, answers, records, departed, vouching
         )
@@ -308,7 +315,8 @@ class ConfigCommands:
         self, reviewed: Revision, file: Values, move: bool, failback: ManualFailback | None
     ) -> Decision | None:
         """Commit a file; return None if the cluster has changed since it was reviewed."""
-        former_keys, stale = await self._former_keys(), False
+        former_keys = await self._former_keys()
+        stale = False
 
         def amend(now: Revision, document: bytes) -> Revision | None:
             nonlocal stale
@@ -327,18 +335,21 @@ class ConfigCommands:
         :raises CannotAgree: without `force`, if `away` is not empty or a running node may miss it.
         """
         # Clients of earlier versions send no `force`; they check `away` themselves.
-        dry, force = request.get("dry") is True, request.get("force") is not False
+        dry = request.get("dry") is True
+        force = request.get("force") is not False
         return Deferred.fromCoroutine(self._drop_key(dry=dry, force=force))
 
     async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
-        consensus, clock = self.consensus, self._node.parts.clock
+        consensus = self.consensus
+        clock = self._node.parts.clock
         decision = await consensus.confirm()
         if decision.outcome is not Outcome.DECIDED:
             return self._decision_fields(decision) | {"away": []}
         deadline = clock.seconds() + KEY_WAIT
         while self._is_rotating() and clock.seconds() < deadline:
             await deferLater(clock, KEY_POLL)
-        reviewed, away = self.predecessor(), consensus.behind()
+        reviewed = self.predecessor()
+        away = consensus.behind()
         if len(reviewed.keys) == 1:
             return {"outcome": IN_FORCE, "revision": consensus.number, "away": []}
         if not reviewed.sealing:
@@ -369,7 +380,8 @@ class ConfigCommands:
 
     def _is_rotating(self) -> bool:
         """Return whether a present node does not encrypt with the newest key yet."""
-        revision, acceptor_set = self.consensus.revision, self.consensus.acceptor_set
+        revision = self.consensus.revision
+        acceptor_set = self.consensus.acceptor_set
         if revision is None or not revision.old_key:
             return False
         return not (revision.sealing and acceptor_set.all_follow(revision.wanted))
@@ -384,7 +396,8 @@ class ConfigCommands:
 
         Revision 0 means that each node runs its own file.
         """
-        consensus, config = self.consensus, self._node.parts.config
+        consensus = self.consensus
+        config = self._node.parts.config
         revision = consensus.revision
         file = consensus.shared if revision is None else revision.file
         return {
@@ -456,7 +469,8 @@ async def _survey(
     parts: NodeParts, consensus: ConsensusService, revision: Revision
 ) -> dict[str, ConsensusResponse]:
     """Have the present members examine a revision, waiting for any that is restarting or dying."""
-    clock, roster = parts.clock, parts.membership.roster
+    clock = parts.clock
+    roster = parts.membership.roster
     deadline = clock.seconds() + SURVEY_LIMIT
     answers = await consensus.examine(revision)
     while True:
@@ -478,7 +492,8 @@ def _is_awaited(roster: Roster, id: str) -> bool:
 
 def _running(parts: NodeParts, ids: Iterable[str]) -> list[str]:
     """Return the peers that answer probes, and should therefore answer a survey too."""
-    detector, roster = parts.membership.detector, parts.membership.roster
+    detector = parts.membership.detector
+    roster = parts.membership.roster
     return [id for id in ids if detector.expects_answer(id) and _is_awaited(roster, id)]
 
 

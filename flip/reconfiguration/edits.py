@@ -67,7 +67,9 @@ class FileEdits:
         :returns: the lines of a report.
         :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`.
         """
-        reloader, consensus, wanted = self._reloader, self._consensus, shared(file)
+        reloader = self._reloader
+        consensus = self._consensus
+        wanted = shared(file)
         await self._refuse_undone(shared(reloader.loaded.file), wanted)
         with reloader.staging(file):
             if problems := [*own_obstacles(reloader.loaded.config, await reloader.parse(file))]:
@@ -91,7 +93,8 @@ class FileEdits:
 
         The base follows a file whose edits a peer has committed, so it no longer shows them.
         """
-        consensus, in_thread = self._consensus, self._reloader.in_thread
+        consensus = self._consensus
+        in_thread = self._reloader.in_thread
         if consensus.number and await in_thread(_undone, loaded, wanted, consensus.state):
             await consensus.confirm()  # a later revision may have made the edit again
             if conflicts := await in_thread(_undone, loaded, wanted, consensus.state):
@@ -185,7 +188,8 @@ class Comparison(NamedTuple):
 
 def compare(file: Values, state: AcceptorState) -> Comparison:
     """Compare the cluster-wide settings of a valid file with a node's state; may block."""
-    base, revision = base_of(state), decode(state.document)
+    base = base_of(state)
+    revision = decode(state.document)
     try:
         merged = edited(base, file, revision.file, withdrawn=withdrawn_since_base(state))
         outstanding = differences(revision.file, merged)
@@ -213,7 +217,8 @@ def edited(
     :raises EditConflict: the cluster has changed the same values, or the base is unknown.
     """
     if base is not None and ("cluster" in base) == ("cluster" in wanted):
-        theirs, removed = committed, base["servers"].keys() - wanted["servers"].keys()
+        theirs = committed
+        removed = base["servers"].keys() - wanted["servers"].keys()
         if not removed.isdisjoint(committed["servers"]):
             # The file cannot remove references to a server that only the cluster has.
             base, theirs = (
@@ -236,7 +241,8 @@ def edited(
 
 def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[MergeConflict, ...]:
     """Return the edits since `loaded` that the base has absorbed and the cluster has given up."""
-    base, withdrawn = base_of(state), withdrawn_since_base(state)
+    base = base_of(state)
+    withdrawn = withdrawn_since_base(state)
     if state.reloaded:  # a restart has perhaps loaded the file since
         loaded = msgspec.json.decode(state.reloaded, type=dict)
     if base is None or not withdrawn or not all("cluster" in one for one in (loaded, base, wanted)):

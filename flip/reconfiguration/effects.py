@@ -72,7 +72,8 @@ def untested(change: Proposal, name: str) -> list[str]:
     """Return the older or objecting nodes of a system, which do not try its new checks."""
     if name not in change.settled.systems:
         return []
-    former, checks = change.before.systems.get(name), {*change.settled.systems[name].checks}
+    former = change.before.systems.get(name)
+    checks = {*change.settled.systems[name].checks}
     members = change.before.servers_of(name) if former is not None else ()
     changed = former is None or checks != {*former.checks}
     return [
@@ -94,7 +95,8 @@ def loses_quorum(change: Proposal) -> bool:
 
 def partitions(change: Proposal) -> Iterator[str]:
     """Yield the reasons why the nodes would lose contact or their quorum."""
-    before, after = change.before.servers, change.after.servers
+    before = change.before.servers
+    after = change.after.servers
     common = [id for id in before if id in after]
     moved = [
         id for id in common if (before[id].ip, before[id].port) != (after[id].ip, after[id].port)

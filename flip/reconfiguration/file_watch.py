@@ -74,8 +74,10 @@ class FileWatch:
         if self._node.parts.consensus is None:
             return
         self._reloader.start()
-        loaded, consensus = self._reloader.loaded, self._consensus
-        file, base = shared(loaded.file), consensus.base
+        loaded = self._reloader.loaded
+        consensus = self._consensus
+        file = shared(loaded.file)
+        base = consensus.base
         if loaded.invalid is not None:
             self._requested = True
         elif not consensus.number:
@@ -163,7 +165,8 @@ class FileWatch:
         A configuration file may be behind the cluster in any setting, so only a key file raises an
         alarm.
         """
-        revision, path = self._consensus.revision, self._reloader.host.path
+        revision = self._consensus.revision
+        path = self._reloader.host.path
         if revision is None or key_file.listed(file["key"])[0] in revision.keys:
             self._report_key()
         elif key_file.SETTING in file:
@@ -183,13 +186,15 @@ class FileWatch:
 
     async def _compare_with_revision(self) -> bool:
         """Advance the base if the file's edits are committed; return whether to check again."""
-        consensus, loaded = self._consensus, self._reloader.loaded
+        consensus = self._consensus
+        loaded = self._reloader.loaded
         self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
         if loaded.invalid is None and "cluster" not in loaded.file and not consensus.has_base:
             await consensus.accept(shared(loaded.file))  # the file of an invitation has no edits
         file = await self._reloader.read()
         self._check_key(file)
-        found, started_with_it = await self._compare(file), file == loaded.file
+        found = await self._compare(file)
+        started_with_it = file == loaded.file
         if not found.outstanding and not found.is_base:
             # This node's revision may be outdated until it has heard from a quorum.
             if not (self._node.parts.membership.ready and consensus.acceptor_set.is_latest()):
@@ -238,7 +243,8 @@ class FileWatch:
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one."""
-        reloader, roster = self._reloader, self._node.parts.membership.roster
+        reloader = self._reloader
+        roster = self._node.parts.membership.roster
         peers = roster.others
         present = [*filter(self._consensus.acceptor_set.present, peers)]
         answers = {} if self._not_restarted() else await self._consensus.poll(present)
@@ -270,7 +276,8 @@ class FileWatch:
 
     def _publish(self) -> None:
         """Gossip this node's files until it runs a revision."""
-        reloader, files = self._reloader, b""
+        reloader = self._reloader
+        files = b""
         if not reloader.loaded.config.revision:
             files = encode_files(FileReport(reloader.fingerprint, reloader.pending, self._approved))
         self._node.parts.membership.own.amend(files=files)
@@ -281,7 +288,8 @@ class FileWatch:
 
     async def _all_restarted(self, file: Values) -> bool:
         """Return whether all members that the file keeps were restarted with this file."""
-        consensus, parts = self._consensus, self._node.parts
+        consensus = self._consensus
+        parts = self._node.parts
         revision = consensus.revision
         if revision is None or not parts.membership.ready:
             return False
@@ -298,7 +306,8 @@ class FileWatch:
 
     async def _attempt(self, file: Values, *, locally: bool = False) -> None:
         """Commit the startup file, or apply it locally if no first revision is possible."""
-        reloader, consensus = self._reloader, self._consensus
+        reloader = self._reloader
+        consensus = self._consensus
         try:
             if not locally:
                 try:

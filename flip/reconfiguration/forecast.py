@@ -84,7 +84,8 @@ async def foresee(
     :param in_thread: runs a function in a thread.
     :param prober: makes the health checks of the new configuration.
     """
-    before, after = parts.config, loaded.config
+    before = parts.config
+    after = loaded.config
     found: Findings = await in_thread(_inspect, host, before, after)
     failed = await _failing_checks(parts, after, found, prober)
     unservable = [Unservable(*one[:3]) for one in found.faults]
@@ -161,7 +162,8 @@ async def _failing_checks(
 
     origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
-        system, former = after.systems[name], parts.config.systems.get(name)
+        system = after.systems[name]
+        former = parts.config.systems.get(name)
         paused = any(one in parts.reconciler.pauses for one in origins[name])
         frozen = parts.health.inherited(system, origins[name]) if paused else {}
         results = {_probe(former, one): result for one, result in parts.health.results(name)}
@@ -194,10 +196,8 @@ def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str
 
     That is a member of the group or, for the provider, anything that determines the addresses.
     """
-    before, known = (
-        reconciler.system,
-        reconciler.durations.failed.get(reconciler.hooks["alive"], {}),
-    )
+    before = reconciler.system
+    known = reconciler.durations.failed.get(reconciler.hooks["alive"], {})
 
     def recurs(datum: str) -> bool:
         if datum not in before.points or datum not in after.points:
@@ -217,10 +217,14 @@ class _Forecaster:
     def __init__(
         self, parts: NodeParts, loaded: ActiveConfig, found: Findings, failed: FailedChecks
     ) -> None:
-        self._parts, self._reconciler = parts, parts.reconciler
-        self._config, self._hooks, self._missing = loaded.config, loaded.hooks, loaded.missing
+        self._parts = parts
+        self._reconciler = parts.reconciler
+        self._config = loaded.config
+        self._hooks = loaded.hooks
+        self._missing = loaded.missing
         self._systems = {name: loaded.config.systems[name] for name in loaded.config.me.systems}
-        self._found, self._failed = found, failed
+        self._found = found
+        self._failed = failed
         running = {name: one.system for name, one in self._reconciler.systems.items()}
         self._origins = system_origins(running, self._systems)
 

@@ -43,13 +43,15 @@ def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
 
 
 def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[ValidationIssue]:
-    old, new = before.me, after.me
+    old = before.me
+    new = after.me
     # Behind NAT the host never had the address, so nothing can be concluded from it.
     if new.ip != old.ip and host.has_address(old.ip) and not host.has_address(new.ip):
         message = f"this host does not have the address {new.ip}; assign it first"
         yield ValidationIssue(("servers", after.id, "ip"), message)
         return
-    was, will_be = before.bind or old.ip, after.bind or new.ip
+    was = before.bind or old.ip
+    will_be = after.bind or new.ip
     collides_with_itself = new.port == old.port and (was == will_be or before.bind != after.bind)
     error = None if collides_with_itself else host.bind_error(will_be, new.port)
     if error is not None:
@@ -61,7 +63,8 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
 
 def unreachable_bind(config: Config, has_address: Callable[[str], bool]) -> str | None:
     """Return why the peers could not reach a node at its `bind` address, or None."""
-    own, bind = ip_address(config.me.ip), ip_address(config.bind or config.me.ip)
+    own = ip_address(config.me.ip)
+    bind = ip_address(config.bind or config.me.ip)
     if bind.is_unspecified or bind == own:
         return None
     if has_address(config.me.ip) or (bind.is_loopback and not own.is_loopback):  # else, NAT
@@ -119,7 +122,8 @@ def unsafe_fences(host: HostAccess, before: Config, after: Config) -> list[Valid
 
 def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tuple[str, str]]:
     """Return the warnings about units that a change brings to this host, each with its system."""
-    old, new = with_units(before), with_units(after)
+    old = with_units(before)
+    new = with_units(after)
     found = host.unit_hazards(new) if new and new != old else []
     known = {text for _, text in host.unit_hazards(old)} if old and found else ()
     return [(name, text) for name, text in found if text not in known]
@@ -149,7 +153,8 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
     links = host.interfaces() if after.me.systems else None
     if links is None:
         return []
-    found, detected = [], detected_systems(host, after)
+    found = []
+    detected = detected_systems(host, after)
     for name, (system, undetected) in detected.items():
         former = before.systems.get(name)
         if undetected is not None:

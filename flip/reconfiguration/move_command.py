@@ -42,7 +42,10 @@ from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
 CONFLICT_GRACE = 5.0  # seconds for the target to probe again, and to report that a conflict is over
-SERVED, MOVING, FAILED, UNKNOWN = "served", "moving", "failed", "unknown"
+SERVED = "served"
+MOVING = "moving"
+FAILED = "failed"
+UNKNOWN = "unknown"
 REMEDIES = {
     ExclusionCause.RETURNED: "its eligibility has just changed. Run the command again",
     ExclusionCause.DRAINED: "it is drained. Run 'flip undrain {system}' there first",
@@ -83,7 +86,8 @@ class MoveCommand:
             target's wait for failback.
         :raises CannotMove: with the reason.
         """
-        name, target = _text(request, "name"), _text(request, "target")
+        name = _text(request, "name")
+        target = _text(request, "target")
         within = None if request.get("system") is None else _text(request, "system")
         return Deferred.fromCoroutine(
             self._commit(name, within, target, request.get("dry") is True)
@@ -162,7 +166,8 @@ class MoveCommand:
 
         The request's `revision` is the one that has committed the move, `waited` seconds ago.
         """
-        data, revision = request.get("data"), request.get("revision")
+        data = request.get("data")
+        revision = request.get("revision")
         if not isinstance(data, list) or not all(isinstance(one, str) for one in data):
             raise BadRequest(f"data must be a list of strings, not {data!r}.")
         if not isinstance(revision, int):
@@ -170,7 +175,8 @@ class MoveCommand:
         if not isinstance(waited := request.get("waited", 0), int | float):
             raise BadRequest(f"waited must be a number, not {waited!r}.")
         what = Selection(_text(request, "system"), tuple(data))
-        node, target = self._node.parts, _text(request, "target")
+        node = self._node.parts
+        target = _text(request, "target")
         since = node.clock.seconds() - waited if "waited" in request else -math.inf
         state, text = progress(node, what, target, revision, waited, since)
         system = node.config.systems.get(what.system)
@@ -198,14 +204,16 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
 
     :param begun: the move is under way, and outlasts a restart or a missed probe of the node.
     """
-    config, view = node.config, node.reconciler.cluster_view
+    config = node.config
+    view = node.reconciler.cluster_view
     if target not in config.servers:
         return f"There is no node {shown(target)}{suggestion(target, config.servers)}"
     prefix = f"{target} cannot serve {system}:"
     if target not in config.servers_of(system):
         listing = few(config.servers_of(system))
         return f'{prefix} its "systems" do not list it. Add it there, or choose from {listing}.'
-    member, states = node.membership.roster[target], view.eligibility_states(system)
+    member = node.membership.roster[target]
+    states = view.eligibility_states(system)
     absence = server_view(node, member).absence
     if (absence and not begun) or target not in states or member.record is None:
         wait = "Wait until 'flip status' shows it as alive and active"
@@ -216,7 +224,8 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
     if config.systems[system].role_check:
         why = _role_obstacle(member.record, system, parts)
         return why and f"{prefix} {why}."
-    state, chosen = states[target], view.candidates(system).servers
+    state = states[target]
+    chosen = view.candidates(system).servers
     if state <= EligibilityState.RETURNED and target in chosen:
         return None
     penalty = view.penalty(target, system)
@@ -284,7 +293,8 @@ def progress(
 
     :param since: the time after which the target must have responded.
     """
-    config, name = node.config, what.system
+    config = node.config
+    name = what.system
     if config.revision < revision:
         problem = node.consensus and node.consensus.problem
         return (FAILED, problem) if problem else (MOVING, "this node is activating the revision")

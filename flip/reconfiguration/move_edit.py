@@ -109,7 +109,8 @@ def placement(config: Config, revision: Revision, name: str) -> Config:
 
 def owners(config: Config, name: str, eligible: frozenset[str] | None = None) -> dict[str, str]:
     """Return the owners in a system if these nodes are eligible; by default, all are."""
-    system, servers = config.systems[name], config.servers_of(name)
+    system = config.systems[name]
+    servers = config.servers_of(name)
     eligible = frozenset(servers) if eligible is None else eligible
     preferences = preferences_of(config, name)
     return compute_owners(TOPOLOGIES[system.type], system.data, servers, eligible, preferences)
@@ -133,7 +134,8 @@ def edit(
         order = now.file["cluster"]["system"][name].get("order", ())
         return MoveEdit(_with(now.file, name, order=[*dict.fromkeys((target, *order))]), {})
     moved = dict.fromkeys(what.data, target)
-    wanted, pinned = owners(before, name, eligible) | moved, dict[str, str]()
+    wanted = owners(before, name, eligible) | moved
+    pinned = dict[str, str]()
     homes = owners(before, name)
     displaced = {id: on for id, on in wanted.items() if homes[id] != on and id not in moved}
     for round in count():

@@ -13,7 +13,8 @@ def not_restarted(membership: Membership, running: str, pending: str) -> list[st
     There are none if a peer already runs the pending file, or may activate it without waiting for
     them, as an older version does. Waiting would then only prolong a mismatch.
     """
-    roster, reachable = membership.roster, membership.quorum_tracker.reachable
+    roster = membership.roster
+    reachable = membership.quorum_tracker.reachable
     waiting = []
     for id in roster.others:
         if not roster.present(id) or reachable.get(id) is False:

@@ -84,7 +84,8 @@ def slow_hooks(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -
 
     A node that has not run a hook for a data point is assumed to be as slow as its slowest peer.
     """
-    system, ids = change.final.systems[name], change.staying(change.settled, name)
+    system = change.final.systems[name]
+    ids = change.staying(change.settled, name)
     limit = system.hook_timeout - (grace(system.hook_timeout) if system.exclusive else 0)
     setting = f"a hook_timeout of {system.hook_timeout * 1000:g} ms"
     setting += f", which allows {limit:g} s in an exclusive system" if system.exclusive else ""
@@ -106,7 +107,8 @@ class _Predictor:
     """The placement of one system under the new configuration, for any health of its nodes."""
 
     def __init__(self, change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> None:
-        self._change, self._name = change, name
+        self._change = change
+        self._name = name
         self._system = system = change.settled.systems[name]
         self._servers = change.settled.servers_of(name)
         self._origins: Collection[str] = (name,)  # the systems whose history it continues
@@ -219,9 +221,11 @@ class _Predictor:
 
     def _final_health(self) -> dict[str, NodeHealth]:
         """Return the forecast health; a node defers failback while an incumbent is as healthy."""
-        fit, outlooks = EligibilityState.FIT, self._outlooks
+        fit = EligibilityState.FIT
+        outlooks = self._outlooks
         health = {id: NodeHealth(_state(one.state), one.penalty) for id, one in outlooks.items()}
-        step, returned = setting_penalty(fit), {}
+        step = setting_penalty(fit)
+        returned = {}
         for id, own in health.items():
             if not any(health[peer] <= own for peer in outlooks[id].incumbents if peer in health):
                 continue
@@ -233,7 +237,8 @@ class _Predictor:
 
     def _interim(self, settled: Mapping[str, NodeHealth]) -> Iterator[Owners]:
         """Yield the possible placements while the nodes reach their new health, in any order."""
-        before, name = self._change.before, self._name
+        before = self._change.before
+        name = self._name
         options = []
         for id, final in settled.items():
             states = {final, self._gossiped(id)}
@@ -278,7 +283,8 @@ class _Predictor:
 
         :param vacant: data points of a single-owner system that have been released meanwhile.
         """
-        chosen, data = self._candidates(health), self._system.data
+        chosen = self._candidates(health)
+        data = self._system.data
         if not chosen.servers and not chosen.releases:
             return self._kept
         if not self._topology.single_owner:

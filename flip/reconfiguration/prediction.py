@@ -88,7 +88,8 @@ def _releases(
 ) -> Iterator[PredictedRelease]:
     owners = cache(partial(_owners_by_resource, change, placements))
     for name, by_owner in held.items():
-        placement, points = placements.get(name), change.before.systems[name].points
+        placement = placements.get(name)
+        points = change.before.systems[name].points
         for id, data in by_owner.items():
             replaced = {*forecasts[id].outdated.get(name, ())}
             for datum in data:
@@ -100,7 +101,8 @@ def _releases(
                     certain = False
                 else:
                     continue
-                members, config = points[datum].members, points[datum].config
+                members = points[datum].members
+                config = points[datum].config
                 resources = [linked_resource(member, config) for member in members]
                 yield PredictedRelease(
                     name, datum, members, id, _outcome(id, resources, owners), certain
@@ -189,7 +191,8 @@ def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
             yield f"{name}: without its role check, a standby or a stale primary can serve it"
         hosts: dict[str, list[str]] = {}  # by hazard
         for id in change.staying(change.settled, name):
-            outlook, answer = forecasts[id].outlooks[name], change.answers.get(id)
+            outlook = forecasts[id].outlooks[name]
+            answer = change.answers.get(id)
             for text in outlook.warnings:
                 hosts.setdefault(text, []).append(id)
             state = eligibility_state(change.records.get(id), name)

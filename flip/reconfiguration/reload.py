@@ -114,7 +114,8 @@ class Reload:
 
     def start(self) -> None:
         """Tell the reconciler under which configuration its outdated resources were acquired."""
-        reconciler, consensus = self._node.parts.reconciler, self._node.parts.consensus
+        reconciler = self._node.parts.reconciler
+        consensus = self._node.parts.consensus
         if consensus is not None and reconciler.holds_outdated:
             # This run has not seen the configuration under which those resources were acquired.
             former = consensus.state.former
@@ -158,7 +159,8 @@ class Reload:
         return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
 
     def _has_released(self) -> bool:
-        parts, revision = self._node.parts, self._revision
+        parts = self._node.parts
+        revision = self._revision
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
         # Without its journal a node does not know what it held before the start.
         aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
@@ -306,7 +308,8 @@ class Reload:
 
     def _build_strictly(self, file: Values, revision: Revision | None) -> ActiveConfig:
         """Also reject missing programs, except those that have their alarm already."""
-        loaded, known = self._build(file, revision), self.loaded.missing
+        loaded = self._build(file, revision)
+        known = self.loaded.missing
         new = [
             one
             for name, found in loaded.missing.items()
@@ -325,7 +328,8 @@ class Reload:
 
     async def admit(self, loaded: ActiveConfig, *, restarting: bool = False) -> list[str]:
         """Check and activate a resolved configuration; see `take`."""
-        before, after = self.loaded.config, loaded.config
+        before = self.loaded.config
+        after = loaded.config
         problems = [*own_obstacles(before, after)]
         if not after.revision and not after.joining and not restarting:
             problems = [*obstacles(before, after), *self._blockers(after)]
@@ -382,7 +386,8 @@ class Reload:
     def _blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why a local reload has to wait for other nodes."""
         parts = self._node.parts
-        before, membership = self.loaded.config, parts.membership
+        before = self.loaded.config
+        membership = parts.membership
         for id in before.servers.keys() - after.servers.keys():
             if membership.roster.present(id) and membership.quorum_tracker.reachable.get(id):
                 message = f"{id} is still running; stop it first so that it releases its resources"
@@ -449,7 +454,8 @@ class MissingPrograms:
     def _update(self) -> None:
         if self._timers.stopped:
             return
-        eligibility, alarms = self._node.parts.reconciler.eligibility, self._node.parts.alarms
+        eligibility = self._node.parts.reconciler.eligibility
+        alarms = self._node.parts.alarms
         before = self._missing
         missing = self._missing = self._reloader.loaded.missing
         for name in sorted(before.keys() - missing.keys()):
@@ -480,7 +486,8 @@ class MissingPrograms:
 def witness_obstacle(parts: NodeParts, addresses: Iterable[str], quorum: int) -> str | None:
     """Return why a node cannot switch to these witness addresses and this quorum now, or None."""
     membership = parts.membership
-    tracker, witness = membership.quorum_tracker, membership.witness
+    tracker = membership.quorum_tracker
+    witness = membership.witness
     if witness is None or not tracker.relies_on_witness or not parts.reconciler.claims():
         return None
     reached = len(membership.roster) - len(tracker.unreachable())

@@ -93,7 +93,8 @@ class ProcessRestart:
     async def _restart(self) -> RestartAnswer:
         if self._unsupported is not None:
             raise CannotRestart(f"{self._unsupported}. Stop it and start it again instead.")
-        version, control = "", Path()
+        version = ""
+        control = Path()
 
         async def check() -> Callable[[], bool]:
             nonlocal version, control
@@ -237,7 +238,8 @@ def encode_ticket(ticket: RestartTicket | None) -> str:
     if ticket is None:
         return ""
     if len(msgspec.json.encode(ticket)) > LONGEST:
-        memories, ticket = ticket.memories, msgspec.structs.replace(ticket, memories={})
+        memories = ticket.memories
+        ticket = msgspec.structs.replace(ticket, memories={})
         try:
             with tempfile.TemporaryFile() as file:
                 file.write(msgspec.json.encode(memories))

@@ -161,7 +161,8 @@ class Administrator:
 
     def _restart_all(self) -> Task:
         for machine in self._members():
-            before, machine.file = machine.node, self._file
+            before = machine.node
+            machine.file = self._file
             while machine.node is not None and machine.node is before:
                 self._stop(machine, restart=True)
                 yield
@@ -177,12 +178,14 @@ class Administrator:
 
         A host with broken TCP is the last choice, because its command would only time out.
         """
-        members, broken = self._members(), self._world.network.largest_write
+        members = self._members()
+        broken = self._world.network.largest_write
         connected = [machine for machine in members if machine.address not in broken]
         return (yield from self._command(self._rng.choice(connected or members), command))
 
     def _command(self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
-        node, reactor = _node(machine), machine.reactor
+        node = _node(machine)
+        reactor = machine.reactor
         results: list[Any] = []
         if node is not None and reactor is not None and not machine.leaving:
             reactor.deliver(

@@ -282,7 +282,8 @@ class Beliefs:
 
     def pending_actions(self) -> Iterator[str]:
         """Describe everything that the node will still do without an operator."""
-        parts, id = self._parts, self._node.config.id
+        parts = self._parts
+        id = self._node.config.id
         systems = parts.reconciler.systems
         quarantined = {name for name, one in systems.items() if one.quarantine.indefinite}
         yield from self._pending_eligibility(quarantined)
@@ -301,7 +302,8 @@ class Beliefs:
             yield f"{id}: {parts.hold_down.alarm}"
 
     def _pending_eligibility(self, quarantined: Set[str]) -> Iterator[str]:
-        config, eligibility = self._node.config, self._parts.reconciler.eligibility
+        config = self._node.config
+        eligibility = self._parts.reconciler.eligibility
         for system in eligibility.ineligible:
             state: EligibilityState | None = eligibility_state(self.record, system)
             settings = config.systems.get(system)
@@ -321,7 +323,8 @@ class Beliefs:
                 yield f"{config.id} has not yet advertised its eligibility state for {system}"
 
     def __str__(self) -> str:
-        roster, systems = self._parts.membership.roster, self._parts.reconciler.systems
+        roster = self._parts.membership.roster
+        systems = self._parts.reconciler.systems
         states = {member.id: roster.state(member.id).value for member in roster}
         wanted = {name: sorted(system.wanted) for name, system in systems.items()}
         claims = {

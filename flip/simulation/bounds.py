@@ -164,7 +164,8 @@ def _report(what: str, size: int, values: list[float]) -> bool:
         bad = sum(value > 0 for value in values)
         print(f"{size} nodes: {len(values) - bad} runs of 10 minutes passed, {bad} failed")
         return not bad
-    ordered, bound = sorted(values), bound_of(size)
+    ordered = sorted(values)
+    bound = bound_of(size)
     within = ordered[math.ceil(0.99 * len(ordered)) - 1]
     print(
         f"{size} nodes: {len(values)} kills, detected by all peers after"

@@ -39,9 +39,12 @@ class SimulatedNode(ReconfigurableNode):
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor, run: int) -> None:
-        world, disk, host = machine.world, machine.disk.mount(), SimulatedHost(machine)
+        world = machine.world
+        disk = machine.disk.mount()
+        host = SimulatedHost(machine)
         reactor.at_end.append(disk.vanish)
-        runner, seed = SimulatedHooks(machine, reactor), f"{world.seed} {machine.id} {run}"
+        runner = SimulatedHooks(machine, reactor)
+        seed = f"{world.seed} {machine.id} {run}"
 
         def unless_hung(write: Callable[[], None]) -> Deferred[None]:
             # The stale mark appears before the next run can look for it; see `StaleMark`.
@@ -57,7 +60,8 @@ class SimulatedNode(ReconfigurableNode):
             delayed: Deferred[None] = deferLater(reactor, machine.disk.latency)
             return delayed.addCallback(lambda _: unless_hung(write))
 
-        stored, loaded = None, _loaded(machine.config)
+        stored = None
+        loaded = _loaded(machine.config)
         if machine.file is not None:
             stored = read(disk.load(AGREEMENT), lambda: f"{machine.id}{run}")
             loaded = starting(host, host.read(), machine.id, stored)

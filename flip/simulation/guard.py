@@ -144,7 +144,8 @@ class SimulatedGuardLock:
         if machine.guard_lock_holder not in (None, self._process):
             return None
         machine.guard_lock_holder = self._process
-        left, machine.left_running = machine.left_running, {}
+        left = machine.left_running
+        machine.left_running = {}
         return left
 
     def give_up(self) -> None:
@@ -178,7 +179,8 @@ class GuardedHooks:
         self._ends: dict[int, tuple[HookCall, Callable[[bool, str | None], None]]] = {}
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
-        machine, pid = self._machine, next(self._machine.pids)
+        machine = self._machine
+        pid = next(self._machine.pids)
         machine.guarded_hooks.add(pid)
         begin(machine, call)
 

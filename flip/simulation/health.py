@@ -50,7 +50,8 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     flapping = [check for check in checks if affects(machine.check_faults.flaps, system, check)]
     if system in machine.check_faults.paused:
         frozen = [check for check in checks if is_pausable(check)]
-        failing, flapping = [one for one in failing if one not in frozen], flapping + frozen
+        failing = [one for one in failing if one not in frozen]
+        flapping = flapping + frozen
     for check in checks:
         hangs = affects(machine.check_faults.hangs, system, check)
         if hangs and check.timeout_penalty is not None and check in failing:
@@ -116,7 +117,8 @@ def misjudged_role(machine: Machine, system: str) -> str | None:
     check = machine.config.systems[system].role_check
     if machine.node is None or check is None:
         return None
-    role, passes = role_report(machine.beliefs.record, system).role, role_passes(machine, system)
+    role = role_report(machine.beliefs.record, system).role
+    passes = role_passes(machine, system)
     if machine.beliefs.is_silent(system):
         # A flapping check may never pass `rise` times in a row.
         justified = passes is None or _role_may_be_silent(machine, system, check)
@@ -171,7 +173,8 @@ class SimulatedProber:
 
     def probe(self, system: str, name: str = "") -> Deferred[None]:
         machine = self._machine
-        check_faults, rng = machine.check_faults, machine.rng
+        check_faults = machine.check_faults
+        rng = machine.rng
         checks = (self._config or machine.config).systems[system].probed
         (check,) = (one for one in checks if one.name == name)
         if check.kind == "link":
@@ -185,7 +188,8 @@ class SimulatedProber:
             error = CheckFailed if check.standby is None else StandbyAnswer
         takes = CHECK_TIME.draw(rng)
         if affects(check_faults.hangs, system, check) or takes > check.timeout:
-            takes, fails = check.timeout, True
+            takes = check.timeout
+            fails = True
             error = CheckTimedOut
         if name == VERIFY_NAME:
             fails = not all(map(machine.service_works, _held(machine, system)))

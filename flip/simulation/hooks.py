@@ -58,7 +58,8 @@ class SimulatedHooks:
         return self._spawn(*self._outcome(call), lambda good: finish(machine, call, good))
 
     def _run_units(self, call: HookCall) -> Deferred[HookResult]:
-        machine, began = self._machine, self._reactor.seconds()
+        machine = self._machine
+        began = self._reactor.seconds()
         done: Deferred[HookResult] = Deferred(lambda _: end(False))
         exit_status: int | None = None
 
@@ -93,7 +94,9 @@ class SimulatedHooks:
             return fail(HookFailed(no_executable(call), clean=True))
         if not call.given:
             return self._run_script(call)
-        machine, world, given = self._machine, self._machine.world, json.loads(call.given)
+        machine = self._machine
+        world = self._machine.world
+        given = json.loads(call.given)
         resources = [(given["system"], member) for member in given["members"]]
         calls = machine.state_calls  # a reboot replaces this dictionary
         calls |= dict.fromkeys(resources, f"an incomplete {call.event}")
@@ -109,7 +112,8 @@ class SimulatedHooks:
         duration = machine.hook_time.draw(self._rng)
         good = not any((call.event, member) in machine.failing for member in given["members"])
         if world.now < world.state_hooks_flaky_until:
-            duration, good = self._rng.expovariate(1 / FLAKY_TIME), self._rng.random() > FLAKY
+            duration = self._rng.expovariate(1 / FLAKY_TIME)
+            good = self._rng.random() > FLAKY
         return self._spawn(duration, good, finished, killable=True)
 
     def _run_script(self, call: EventCall) -> Deferred[HookResult]:
@@ -164,7 +168,8 @@ class SimulatedHooks:
 
     def _outcome(self, call: HookCall) -> tuple[float, bool]:
         """Return a hook's duration in seconds on the machine's clock, and whether it succeeds."""
-        machine, limit = self._machine, call.timeout
+        machine = self._machine
+        limit = call.timeout
         duration = machine.hook_time.draw(machine.rng)
         if is_affected(call, machine.slow):
             duration = max(duration, NARROWLY * limit)
@@ -191,7 +196,8 @@ def run_units(
     :param exited: called before that with the exit status of a failure.
     """
     steps = handle(call.event, call.datum, list(call.words))
-    boot, stack = machine.services.boots, _stack(call)
+    boot = machine.services.boots
+    stack = _stack(call)
 
     def proceed(answer: tuple[int, str] | None = None) -> None:
         if not lives() or machine.services.boots != boot:
@@ -216,7 +222,8 @@ def _stack(call: HookCall) -> tuple[str, ...]:
 
 def begin(machine: Machine, call: HookCall) -> None:
     """Record the start of a hook; a resource counts as served as soon as `alive` starts."""
-    point, services = (call.system, call.datum), machine.services
+    point = (call.system, call.datum)
+    services = machine.services
     if call.event == "check" and call.hook.units:
         return  # too frequent for the history
     machine.hook_started(call)

@@ -64,7 +64,8 @@ class SimulatedHost:
         return found
 
     def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
-        hooks, missing = found_hooks(config), dict[str, tuple[Problem, ...]]()
+        hooks = found_hooks(config)
+        missing = dict[str, tuple[Problem, ...]]()
         for name, found in hooks.items():
             for event, hook in found.items():
                 if (lacking := hook.program.name) in self._machine.lacks:
@@ -98,7 +99,8 @@ class SimulatedHost:
         return Subnets(SUBNETS if DETECTED in (self.interfaces() or ()) else ())
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
-        device, path = WatchdogHandle(self._machine.watchdog), config.watchdog_device or DEVICE
+        device = WatchdogHandle(self._machine.watchdog)
+        path = config.watchdog_device or DEVICE
         leases = config.fenced_leases
         return evident_problems(path, leases, device.inspect, lambda: bool(device.recorded()))
 
@@ -113,7 +115,8 @@ class SimulatedHost:
         return {}
 
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
-        machine, listed = self._machine, (unit for system in systems for unit in system.units)
+        machine = self._machine
+        listed = (unit for system in systems for unit in system.units)
         lacking = filter(machine.lacks.__contains__, listed)
         return Survey(
             {one: UnitFault(f"{one} is not installed", "Install it", True) for one in lacking},

@@ -70,7 +70,8 @@ class StackClient:
         self._running = False
         self._disconnect()
         self._notifier.close()
-        pending, self._pending = self._pending, {}
+        pending = self._pending
+        self._pending = {}
         for done, (results, count) in pending.items():
             done.callback([*results, *_unavailable(count - len(results))])
 
@@ -313,7 +314,8 @@ class SimulatedKernel(StackClient):
         self._enqueue(self._resync if lost else callback)
 
     def _resync(self) -> None:
-        links, addresses = self._stack.links, self._stack.dump()
+        links = self._stack.links
+        addresses = self._stack.dump()
         for name in list(self._links) + list(links):
             self._learn_link(name, links.get(name))
         for address in list(self._addresses) + list(addresses):
@@ -355,7 +357,8 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
     The kernel of any reachable machine that has the address replies, regardless of the state of
     that machine's processes.
     """
-    world, network = asker.world, asker.world.network
+    world = asker.world
+    network = asker.world.network
     if ip in world.foreign_hosts:
         yield 2 * network.delay(), world.foreign_hosts[ip]
     for machine in world.machines.values():
@@ -371,7 +374,9 @@ def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
     Unlike a probe, it and its replies are lost as datagrams are. Interfaces of the same name are on
     the same link.
     """
-    world, network, name = asker.world, asker.world.network, address.interface
+    world = asker.world
+    network = asker.world.network
+    name = address.interface
     if address.ip in world.foreign_hosts:
         yield network.delay(), world.foreign_hosts[address.ip]
     for machine in world.machines.values():

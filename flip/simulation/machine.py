@@ -308,7 +308,8 @@ class Machine:
         if self.reactor is not None:
             self._end_daemon(f"{self.id} loses power", silently=True)
         self.guarded_hooks.clear()
-        self.state_calls, self.ticket = {}, None
+        self.state_calls = {}
+        self.ticket = None
         for name in list(self.processes):
             self.end(name, silently=True)
         self.watchdog.lose_power()
@@ -323,7 +324,8 @@ class Machine:
         self.world.note(f"{self.id} is reset by its watchdog device")
         for reset in self.world.observers.reset:
             reset(self)
-        restarts, starts = self.node is not None, self._starts
+        restarts = self.node is not None
+        starts = self._starts
         self.reboot()
 
         def boot() -> None:
@@ -477,7 +479,8 @@ class Machine:
             return False
         if self.placement.addresses_of(point):
             return self.placement.whole(point)
-        system, datum = self.config.systems.get(point[0]), point[1]
+        system = self.config.systems.get(point[0])
+        datum = point[1]
         if system is None or datum not in system.points or system.units:
             return True  # no member can be missing
         return self._members.get(point, set()).issuperset(system.points[datum].members)

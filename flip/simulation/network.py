@@ -149,7 +149,8 @@ class Network:
     def let_through(self) -> None:
         """Stop queueing datagrams and send all those queued by `hold_up`."""
         self._holding.clear()
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         for source, packet, target in held:
             if self.passes(source[0], target[0]):
                 self.schedule(self.delay(), partial(self.arrive, source, packet, target))
@@ -179,7 +180,8 @@ class Network:
         return self._tcp.get(address)
 
     def send_datagram(self, source: Address, packet: bytes, target: Address) -> None:
-        here, there = source[0], target[0]
+        here = source[0]
+        there = target[0]
         self.sent[here] += 1
         self.sent_bytes[here] += len(packet)
         for watcher in self._watchers:

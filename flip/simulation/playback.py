@@ -74,7 +74,8 @@ def record_run(
     world = schedule.world()
     if len(world.machines) <= LARGE:
         Invariants(world)
-    recording, violation = Recording(world), None
+    recording = Recording(world)
+    violation = None
     failures: list[Failure] = []
     watch(world)
     try:
@@ -172,7 +173,8 @@ def interruptible(world: World) -> Iterator[None]:
         if not isinstance(unraisable.exc_value, KeyboardInterrupt):  # the world re-raises it
             hook(unraisable)
 
-    hook, sys.unraisablehook = sys.unraisablehook, report_unraisable
+    hook = sys.unraisablehook
+    sys.unraisablehook = report_unraisable
     signal.signal(signal.SIGINT, interrupt)
     try:
         yield
@@ -196,7 +198,8 @@ def _start(world: World, faults: Sequence[Fault]) -> None:
     if len(world.machines) > LARGE:
         world.warm_start()
         return
-    rng, interval = Random(f"{world.seed} starts"), world.base.gossip_interval
+    rng = Random(f"{world.seed} starts")
+    interval = world.base.gossip_interval
     early = {id for fault in faults if fault.span.begin <= interval for id in fault.named}
     for id, machine in world.machines.items():
         after = rng.uniform(0, interval)  # always drawn, so a fault shifts no other node's start

@@ -176,7 +176,8 @@ class VirtualReactor:
     def _run_due(self) -> bool:
         # Timers added during this iteration wait for the next one, after the sockets are read.
         due = self._next_timer()
-        now, last = self.seconds() + RESOLUTION, self._count
+        now = self.seconds() + RESOLUTION
+        last = self._count
         if due is None or due > now:
             return False
         later = []
@@ -228,7 +229,8 @@ class VirtualReactor:
         now = self.seconds() + RESOLUTION
         while (due := self._next_timer()) is not None and due <= now:
             timers.append(partial(self._run_if_due, *heapq.heappop(self._timers)))
-        reads, self._inbox = list(self._inbox), deque()
+        reads = list(self._inbox)
+        self._inbox = deque()
         self._round.extend([*reads, *timers] if sockets_first else [*timers, *reads])
 
     def _run_if_due(self, at: float, number: int, call: DelayedCall) -> None:

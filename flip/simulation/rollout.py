@@ -56,7 +56,8 @@ class Rollout:
                 self._world.schedule(RETRY_INTERVAL, self.begin)
                 return
             former._superseded = True
-        self._begun, self._former = True, None
+        self._begun = True
+        self._former = None
         self._stop()
 
     def _stop(self) -> None:

@@ -63,7 +63,8 @@ def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:
     """
     grown = copy.deepcopy(dict(description))
     servers = grown["servers"]
-    models, port = list(servers.values()), max(server["port"] for server in servers.values())
+    models = list(servers.values())
+    port = max(server["port"] for server in servers.values())
     voters = list(servers)[:MAX_VOTERS]
     prefix = "n"
     while any(f"{prefix}{number}" in servers for number in range(count + 1)):

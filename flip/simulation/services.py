@@ -134,7 +134,8 @@ class Services:
 
         :param call: the hook call that runs it, and `stack` its units; None for an operator.
         """
-        verb, units = arguments[0], [self[one] for one in arguments[arguments.index("--") + 1 :]]
+        verb = arguments[0]
+        units = [self[one] for one in arguments[arguments.index("--") + 1 :]]
         if verb == "show":
             reply((0, "\n".join(map(_shown, units))))
         elif verb == "reset-failed":
@@ -151,7 +152,9 @@ class Services:
         """Join a job of the same kind, or replace the opposite one."""
         cancelled: list[Reply] = []
         if unit.job != verb:
-            cancelled, unit.waiting, unit.job = unit.waiting, [], verb
+            cancelled = unit.waiting
+            unit.waiting = []
+            unit.job = verb
         unit.waiting.append(reply)
         self._proceed(unit)
         for waiter in cancelled:
@@ -171,8 +174,10 @@ class Services:
     def _begin(self, unit: SimulatedUnit, verb: str, state: UnitState) -> None:
         call, stack = self._callers[unit.name]
         self.set(unit, state, call, stack)
-        key, number = (verb, unit.name), unit.changes
-        good, takes = key not in self.failing, self.slow.get(key) or JOB_TIME.draw(self._rng)
+        key = (verb, unit.name)
+        number = unit.changes
+        good = key not in self.failing
+        takes = self.slow.get(key) or JOB_TIME.draw(self._rng)
         if key in self.slow:
             self._slow_until = max(self._slow_until, self._clock.seconds() + takes)
 
@@ -190,7 +195,9 @@ class Services:
         self._clock.after(takes, end)
 
     def _finish(self, unit: SimulatedUnit, *, good: bool) -> None:
-        waiting, unit.waiting, unit.job = unit.waiting, [], None
+        waiting = unit.waiting
+        unit.waiting = []
+        unit.job = None
         for reply in waiting:
             reply((0, "") if good else (1, f"Job for {unit.name} failed."))
 
@@ -205,11 +212,14 @@ class Services:
     ) -> None:
         """Change a unit's state, and notify the host."""
         before = unit.point
-        unit.state, unit.leftover, unit.hung = state, leftover, False
+        unit.state = state
+        unit.leftover = leftover
+        unit.hung = False
         unit.result = "success"
         unit.changes += 1
         if call is not None and state is UnitState.ACTIVATING:
-            unit.point, unit.stack = (call.system, call.datum), stack
+            unit.point = (call.system, call.datum)
+            unit.stack = stack
         elif not unit.runs:
             unit.point = None
         self._changed(unit, before, call)
@@ -250,7 +260,8 @@ class Services:
         self.boots += 1
         self._slow_until = 0.0
         for unit in self.units.values():
-            unit.job, unit.waiting = None, []
+            unit.job = None
+            unit.waiting = []
             if unit.runs:
                 self.set(unit, UnitState.INACTIVE)
 

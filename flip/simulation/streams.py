@@ -65,7 +65,8 @@ class Connector:
 
     def _answer(self) -> None:
         listener = self._network.listener(self._target)
-        near, here = self._reactor, self._reactor.address
+        near = self._reactor
+        here = self._reactor.address
         if self._over or near.dead:
             return
         if listener is None:
@@ -73,7 +74,8 @@ class Connector:
             return
         stream = Stream(self._network, near, self._target[0])
         peer = Stream(self._network, listener.reactor, here)
-        stream.peer, peer.peer = peer, stream
+        stream.peer = peer
+        peer.peer = stream
         listener.reactor.deliver(
             lambda: peer.open(listener.factory.buildProtocol(_address(here, 1)))
         )
@@ -193,7 +195,8 @@ class Stream:
         if network.carries(self._reactor.address, self._peer_address, self._largest):
             self._retries = 0
             self._largest = 0
-            arrivals, self._queue = self._queue, []
+            arrivals = self._queue
+            self._queue = []
             network.schedule(network.delay(), partial(self._arrive, arrivals))
         elif (pause := backoff(self._retries, RETRANSMISSION, math.inf)) <= LONGEST_BACKOFF:
             network.schedule(pause, self._transmit)

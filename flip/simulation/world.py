@@ -143,7 +143,8 @@ class World(Environment[Machine]):
         """Add a machine with the same hook time and uplink as the others, without starting it."""
         like = next(iter(self.machines.values()))
         machine = self.machines[id] = self._machine(self.configuration_of(id, base))
-        machine.hook_time, machine.uplink = like.hook_time, like.uplink
+        machine.hook_time = like.hook_time
+        machine.uplink = like.uplink
         machine.retired = True
         for reconfigured in self.observers.reconfigured:
             reconfigured(machine)
@@ -227,7 +228,8 @@ class World(Environment[Machine]):
         Use this for large clusters: a cold start of a thousand nodes takes minutes.
         """
         network = self.network
-        loss, network.loss = network.loss, 1.0
+        loss = network.loss
+        network.loss = 1.0
         self.start()
         introduce(self.machines.values(), self.rng)
         network.loss = loss
@@ -237,7 +239,8 @@ class World(Environment[Machine]):
 
     def cut(self, sources: Iterable[str], targets: Iterable[str], *, one_way: bool = False) -> None:
         """Drop packets from `sources` to `targets`, and in reverse unless `one_way` is true."""
-        here, there = self.addresses(*sources), self.addresses(*targets)
+        here = self.addresses(*sources)
+        there = self.addresses(*targets)
         self.note(f"partition {here} {'->' if one_way else '<->'} {there}")
         self.network.cut(here, there)
         if not one_way:
@@ -250,7 +253,8 @@ class World(Environment[Machine]):
 
     def heal(self, sources: Iterable[str] = (), targets: Iterable[str] = ()) -> None:
         """Heal the partition between two groups, or all partitions by default."""
-        here, there = self.addresses(*sources), self.addresses(*targets)
+        here = self.addresses(*sources)
+        there = self.addresses(*targets)
         self.note(f"heal {here or 'everything'} {there}")
         if here:
             self.network.heal(here, there)

@@ -128,7 +128,9 @@ def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
 
 def _unwatchable(system: System, unit: Unit) -> str | None:
     """Return why a unit's state does not show whether its service runs."""
-    name, oneshot, remains = unit.name, unit["Type"] == "oneshot", unit["RemainAfterExit"] == "yes"
+    name = unit.name
+    oneshot = unit["Type"] == "oneshot"
+    remains = unit["RemainAfterExit"] == "yes"
     if oneshot and not remains:
         return (
             f"{name} does not stay active, so every start counts as failed; set"

@@ -58,7 +58,8 @@ def running(systemd: Systemd, names: Collection[str]) -> list[str]:
 
 def after_flip(systemd: Systemd, names: Iterable[str]) -> frozenset[str]:
     """Return the units that are ordered after flip, directly or through others."""
-    names, earlier = list(names), dict[str, list[str]]()
+    names = list(names)
+    earlier = dict[str, list[str]]()
     pending = set(names)
     while pending:
         found = {name: one.names("After") for name, one in systemd.show(pending, "After").items()}

@@ -39,7 +39,8 @@ def _restarting(units: dict[str, Unit]) -> dict[str, RestartingUnit]:
 
 
 def _load_fault(unit: Unit) -> UnitFault | None:
-    name, word = unit.name, shlex.quote(unit.name)
+    name = unit.name
+    word = shlex.quote(unit.name)
     match unit["LoadState"]:
         case "loaded":
             return None

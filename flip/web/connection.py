@@ -157,7 +157,8 @@ class ResponseProducer:
         """Write until the body is complete or the transport's buffer is full."""
         self._paused = False
         while self._left and not self._paused:
-            piece, self._left = self._left[:PIECE], self._left[PIECE:]
+            piece = self._left[:PIECE]
+            self._left = self._left[PIECE:]
             self._request.write(bytes(piece))
         if not self._left:
             self._request.unregisterProducer()

@@ -88,7 +88,8 @@ class EventStream:
 
     def begin(self, request: Request, connection: Connection) -> None:
         """Stream events until the client disconnects."""
-        self._request, self._connection = request, connection
+        self._request = request
+        self._connection = connection
         connection.become_stream()
         request.setHeader(b"Content-Type", STREAM)
         request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would otherwise buffer the events

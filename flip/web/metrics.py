@@ -118,7 +118,8 @@ class Metrics:
 
     def collect(self) -> Iterator[Any]:
         """Yield all metric families; prometheus_client calls this on each scrape."""
-        status, node = self._status(), self._node.parts
+        status = self._status()
+        node = self._node.parts
         yield InfoMetricFamily(
             "flip", "Version of the running node.", {"version": status["version"]}
         )
@@ -198,7 +199,8 @@ def _members(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
 
 
 def _data(status: NodeStatus) -> Iterator[Any]:
-    local, cluster = status["systems"].items(), status["data"].items()
+    local = status["systems"].items()
+    cluster = status["data"].items()
     for name, help_text, found in (
         (
             "flip_wanted",

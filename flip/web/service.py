@@ -62,7 +62,9 @@ class WebService(Service):
     def _maintain(self) -> None:
         """Listen unless already listening, update the alarms, and repeat while that is needed."""
         self._timers.clear()
-        http, unavailable, unusable = self._http, None, None
+        http = self._http
+        unavailable = None
+        unusable = None
         if http is not None and self._listener is None:
             try:
                 self._listener = self._listen(http)
@@ -135,7 +137,8 @@ class WebService(Service):
 
     @contextmanager
     def _replacing(self, http: Http | None) -> Iterator[None]:
-        before, listener = self._http, self._listener
+        before = self._http
+        listener = self._listener
         if http and before and listener and http.place == before.place:
             successor = self._site(http)
             yield
@@ -164,7 +167,8 @@ class WebService(Service):
             self._close()
 
     def _close(self) -> Deferred[None]:
-        listener, self._listener = self._listener, None
+        listener = self._listener
+        self._listener = None
         return succeed(None) if listener is None else listener.close()
 
     def stopService(self) -> Deferred[None]:

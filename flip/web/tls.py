@@ -69,7 +69,8 @@ class Credentials:
             self._reload()
         if self._error is not None:
             return f"TLS renewal failed, so the previous files stay in use: {self._error}"
-        start, end = self._certificate.not_valid_before_utc, self._certificate.not_valid_after_utc
+        start = self._certificate.not_valid_before_utc
+        end = self._certificate.not_valid_after_utc
         if start <= datetime.now(UTC) <= end:
             return None
         return (

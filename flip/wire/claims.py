@@ -112,7 +112,8 @@ class Phases(dict[str, Phase]):
         new.named.update(self.named)
         toggled = {phase: bytearray(len(self.points) // 8 + 1) for phase in _PHASES}
         for datum, phase in changes.items():
-            before, at = new.pop(datum, None), place.get(datum)
+            before = new.pop(datum, None)
+            at = place.get(datum)
             if phase is not None:
                 new[datum] = phase
             if at is not None:
@@ -338,7 +339,8 @@ def _join(
     points: Sequence[str],
     before: Mapping[str, Phase] | None,
 ) -> Phases:
-    claims, known = Phases(points), {}
+    claims = Phases(points)
+    known = {}
     numbers = {phase: int.from_bytes(bitmap, "little") for phase, bitmap in bitmaps.items()}
     claims.bits = {phase: bits for phase, bits in numbers.items() if bits}
     claims.named = {datum: phase for phase, listed in names.items() for datum in listed}

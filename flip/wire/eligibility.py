@@ -55,7 +55,10 @@ class ExclusionCause(enum.IntEnum):
         cls, value: int, state: EligibilityState = _State.UNFIT, reason: str = "", message: str = ""
     ) -> ExclusionCause:
         member = int.__new__(cls, value)
-        member._value_, member.state, member.reason, member.message = value, state, reason, message
+        member._value_ = value
+        member.state = state
+        member.reason = reason
+        member.message = message
         return member
 
     UNTOLD = 0, _State.UNFIT, "unfit", "unhealthy"
@@ -227,7 +230,8 @@ def penalties(record: Record | None) -> Mapping[str, int]:
 
 def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str, int, int]]:
     """Yield each system whose `check_penalty` has changed, with the old and new value."""
-    was, now = penalties(before), penalties(after)
+    was = penalties(before)
+    now = penalties(after)
     for system in sorted({*was, *now}):
         old, new = (one.get(system, 0) % SETTING_PENALTY for one in (was, now))
         if old != new:
@@ -244,7 +248,8 @@ def encode_eligibility(
     The causes and the penalties follow the one byte per system. Older nodes ignore them there but
     relay them, whereas they would drop a new field of the record.
     """
-    state_bytes, cause_bytes = bytes(states), bytes(causes)
+    state_bytes = bytes(states)
+    cause_bytes = bytes(causes)
     if not penalties:
         return state_bytes + (cause_bytes if any(cause_bytes) else b"")
     by_system = msgspec.msgpack.encode(dict(sorted(penalties.items())))

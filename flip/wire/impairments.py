@@ -15,7 +15,10 @@ from flip.wire.messages import Record
 Point = tuple[str, str]  # system, datum
 
 NAMED = 4  # data points that a record names per kind of defect, so that it fits into a datagram
-_NO_WITNESS, _NO_GRANTS, _FAILED_PROGRAM, _PAUSED = 1, 2, 4, 8
+_NO_WITNESS = 1
+_NO_GRANTS = 2
+_FAILED_PROGRAM = 4
+_PAUSED = 8
 _HEADER, _ENTRY = 2, 4  # bytes
 
 

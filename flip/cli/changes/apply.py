@@ -16,7 +16,9 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
 
-REFUSED, UNKNOWN, OVERTAKEN = 1, 3, 4
+REFUSED = 1
+UNKNOWN = 3
+OVERTAKEN = 4
 SUMMED_UP = 4  # changes listed per revision in the history
 REQUEST_TIMEOUT = 120.0  # seconds; the node keeps retrying peers that do not respond
 OUTCOMES = {
@@ -190,7 +192,8 @@ def _explain(answer: dict[str, Any]) -> None:
         else:
             silent.append(id)
     if silent and answer["outcome"] == "unchanged":
-        ids, lost = " ".join(silent), "it is" if len(silent) == 1 else "they are"
+        ids = " ".join(silent)
+        lost = "it is" if len(silent) == 1 else "they are"
         print(f"Only if {lost} permanently lost, run 'flip confirm-down {ids}' and try again.")
 
 
@@ -201,7 +204,8 @@ def show(args: argparse.Namespace) -> int:
         file = earlier(args, args.revision)
     else:
         answer = client.request(control_socket(args), "config")
-        file, number = answer["file"], answer["revision"]
+        file = answer["file"]
+        number = answer["revision"]
         if answer.get("key_file"):  # omit the key, so that the output can go into version control
             file = {"key_file": answer["key_file"]} | {k: v for k, v in file.items() if k != "key"}
         own = "no revision yet: each node uses its own file"

@@ -25,7 +25,8 @@ Amend = Callable[[argparse.Namespace, File], str | None]
 
 
 def add(subparsers: Any) -> None:
-    add_data, remove_data = "flip data add ip 192.0.2.10", "flip data remove ip 192.0.2.10"
+    add_data = "flip data add ip 192.0.2.10"
+    remove_data = "flip data remove ip 192.0.2.10"
     data = _group(subparsers, "data", "add or remove data points", [add_data, remove_data])
     for name, amend, help, example in (
         ("add", _add_data, "add data points to a system", add_data),
@@ -34,7 +35,8 @@ def add(subparsers: Any) -> None:
         parser = _command(data, name, help, amend, [example])
         parser.add_argument("system", metavar="SYSTEM", help="name of the system")
         parser.add_argument("data", metavar="DATA_POINT", nargs="+", help="such as a virtual IP")
-    add_one, remove_one = "flip server add web4 192.0.2.4 --systems ip", "flip server remove web4"
+    add_one = "flip server add web4 192.0.2.4 --systems ip"
+    remove_one = "flip server remove web4"
     server = _group(subparsers, "server", "add or remove a server", [add_one, remove_one])
     add_server(
         _command(server, "add", "add a server, which joins when it starts", with_server, [add_one])

@@ -88,11 +88,14 @@ def _save(args: argparse.Namespace) -> int:
             keys = key_file.parse(content)
         except (UndecodableFile, ValueError):
             return invalid("key", "expected a key on standard input, as 'flip keygen' prints it")
-        file, reader, loaded = args.config or paths.SYSTEM_FILE, service_account(), None
+        file = args.config or paths.SYSTEM_FILE
+        reader = service_account()
+        loaded = None
     else:
         socket = control_socket(args)
         answer = _confirmed_config(socket)
-        keys, loaded = key_file.listed(answer["file"]["key"]), answer.get("key_file")
+        keys = key_file.listed(answer["file"]["key"])
+        loaded = answer.get("key_file")
         file = args.config or client.request(socket, "status")["config"]["path"]
         owner = socket.stat()
         reader = Account(owner.st_uid, owner.st_gid)

@@ -93,7 +93,8 @@ def _with_key(file: Path, keys: Sequence[str]) -> bytes:
 
 def _members(text: str) -> Iterator[tuple[str, int, int]]:
     """Yield each top-level name of a valid document, with the start and end of its value."""
-    bare, decoder = plain(text.replace("\r", "\n")), json.JSONDecoder()
+    bare = plain(text.replace("\r", "\n"))
+    decoder = json.JSONDecoder()
 
     def skip(at: int) -> int:
         separators = _SEPARATORS.match(bare, at)

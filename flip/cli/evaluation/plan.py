@@ -62,7 +62,8 @@ def run(args: argparse.Namespace) -> int:
     from flip.allocation import plan
 
     config, _, source = or_exit(lambda: load_placed(args))
-    first, later = _ids(args.down), _ids(args.then_down)
+    first = _ids(args.down)
+    later = _ids(args.then_down)
     unknown = sorted((first | later) - config.servers.keys())
     for name in unknown:
         message = f"there is no server {shown(name)}{suggestion(name, config.servers)}"
@@ -203,7 +204,8 @@ def _print_list(page: Page, rows: Sequence[Row]) -> None:
 
 
 def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
-    active, servers = len(config.servers) - len(case.down), len(config.servers)
+    active = len(config.servers) - len(case.down)
+    servers = len(config.servers)
     if active < config.quorum:
         page.line()
         page.paragraph(

@@ -84,7 +84,8 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
     faults = _faults(args.faults or ())
     files = _files(faults, given, description["servers"], args.nodes)
     duration = _duration(args.duration, faults)
-    config, later = configured(description), {name: configured(one) for name, one in files.items()}
+    config = configured(description)
+    later = {name: configured(one) for name, one in files.items()}
     check(faults, config, duration, later)
     seed = SEED if args.seed is None else args.seed
     homes = {name: system.homes for name, system in given.systems.items() if system.homes}
@@ -151,7 +152,8 @@ def _uplink(asked: str | None, config: Config) -> str | None:
 
 def _faults(texts: Sequence[str]) -> list[Fault]:
     """Parse all faults, reporting every invalid one in a single `BadFault`."""
-    faults, mistakes = [], []
+    faults = []
+    mistakes = []
     for text in texts:
         kind, _, rest = text.partition(" ")
         try:
@@ -194,7 +196,8 @@ def _duration(asked: float | None, faults: Sequence[Fault]) -> float:
 
 def _check_work(schedule: Schedule, config: Config, runs: int) -> None:
     """Reject a simulation that would take weeks to run."""
-    servers, data = len(config.servers), sum(len(one.data) for one in config.systems.values())
+    servers = len(config.servers)
+    data = sum(len(one.data) for one in config.systems.values())
     if runs * servers * (schedule.duration + data) > MOST_WORK:
         times = f" {runs:,} times" if runs > 1 else ""
         raise UnusableOption(

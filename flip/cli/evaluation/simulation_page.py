@@ -204,7 +204,8 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
         rows.append([f"{name} a node sends per second", *map(_count, _highest(nodes))])
     page.table(rows)
     page.line()
-    first, last = runs[0].seed, runs[-1].seed
+    first = runs[0].seed
+    last = runs[-1].seed
     page.line(f"{len(runs)} runs of {runs[0].duration:g} s, seeds {first} to {last}.")
     broken = [run for run in runs if run.violation is not None]
     if broken:

@@ -77,7 +77,8 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    path, page = control_socket(args), Page()
+    path = control_socket(args)
+    page = Page()
     if not args.watch:
         return _print_response(_ask(path, args.what), args, page)
     while True:
@@ -184,13 +185,15 @@ def _show_members(status: Status, silent: Container[str], page: Page) -> None:
     systems = {name for member in status["members"].values() for name in member["systems"]}
     for id, member in status["members"].items():
         me = id == status["id"]
-        state, votes = member["state"], member["votes"]
+        state = member["state"]
+        votes = member["votes"]
         # The claims of an absent node are stale.
         stale = "was: " if id in silent or state in ("down", "left") else ""
         style = STYLES.get(state, "")
         if id in silent and state == "alive":
             # Without a quorum an unreachable node is never declared down.
-            state, style = "UNREACHABLE", "bold red"
+            state = "UNREACHABLE"
+            style = "bold red"
         # A peer has no status until its first packet arrives.
         lifecycle = member["status"] or ("" if id in silent else "never seen")
         label = _label(state)
@@ -477,7 +480,8 @@ def show_owners(answer: Mapping[str, Any], page: Page) -> None:
 
 def _show_one(point: Point, page: Page, *, in_touch: bool) -> None:
     name = Cell(f"{point['datum']} ({point['system']})", "bold")
-    arrival, next_owner = point["since"], point["next"]
+    arrival = point["since"]
+    next_owner = point["next"]
     since = ""
     if arrival is not None:
         since = f", since {when(arrival['time'])} ({lasted(max(time.time() - arrival['time'], 0))})"

@@ -79,7 +79,8 @@ def _purpose(config: Config) -> str:
 
         others = few([id for id in config.servers if id != config.id])
         return f"joining: node {config.id} fetches the cluster configuration from {others}"
-    own, all = len(config.me.systems), len(config.systems)
+    own = len(config.me.systems)
+    all = len(config.systems)
     return (
         f"node {config.id}: {portion(own, all, 'system')},"
         f" quorum {config.quorum} of {len(config.servers)}, digest {config.digest.hex()}"

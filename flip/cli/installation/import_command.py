@@ -85,7 +85,8 @@ def run(args: argparse.Namespace) -> int:
     from flip.importer.source import ImportRefused
 
     file = args.directory / paths.SYSTEM_FILE.name
-    key_file, report_file = file.with_name(KEY_FILE), file.with_name(REPORT)
+    key_file = file.with_name(KEY_FILE)
+    report_file = file.with_name(REPORT)
     try:
         cluster = convert(args, file)
     except UnusableOption as error:

@@ -94,7 +94,8 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
 
 
 def _options(args: argparse.Namespace) -> ImportOptions:
-    nodes, arbiters = read_nodes(args.node or ()), read_nodes(args.arbiter or (), "--arbiter")
+    nodes = read_nodes(args.node or ())
+    arbiters = read_nodes(args.arbiter or (), "--arbiter")
     witness = tuple(args.witness or ())
     return ImportOptions(nodes, witness, arbiters, _this_host(nodes), args.script_users, args.units)
 
@@ -187,7 +188,8 @@ def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
 
 def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> Iterator[Obstacle]:
     """Yield an obstacle for each program for which ``flip check`` would fail on this host."""
-    path, base = os.environ.get("PATH", os.defpath), file.absolute().parent
+    path = os.environ.get("PATH", os.defpath)
+    base = file.absolute().parent
     is_service = file.absolute() == paths.SYSTEM_FILE and service_group() is not None
     for program in dict.fromkeys(one for one in conversion.programs if one.node == here):
         closed = why_closed(program.name) if os.path.isabs(program.name) else None

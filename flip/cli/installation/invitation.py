@@ -35,7 +35,8 @@ def read(lines: Iterable[bytes]) -> Any:
     :param lines: consumed only up to the end of the invitation.
     :raises ValueError: there is no valid invitation; the message gives the reason.
     """
-    text, problem = b"", ValueError("the input contains no invitation")
+    text = b""
+    problem = ValueError("the input contains no invitation")
     for line in lines:
         text += line.lower().translate(None, _OTHERS)
         for start in _starts(text):

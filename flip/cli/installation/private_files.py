@@ -85,10 +85,12 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
         found = path.stat()
         owner, group, mode = found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode) & 0o660
     except FileNotFoundError:
-        owner, service = os.geteuid(), service_group()
+        owner = os.geteuid()
+        service = service_group()
         group, mode = (-1, 0o600) if service is None else (service, FILE_MODE)
     if reader is not None and reader.user not in (0, owner):
-        group, mode = reader.group, FILE_MODE
+        group = reader.group
+        mode = FILE_MODE
     descriptor, fresh = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:

@@ -83,7 +83,8 @@ def _pause(parser: argparse.ArgumentParser) -> None:
 
 
 def _paused(answer: dict[str, Any]) -> str:
-    names, time = ", ".join(answer["systems"]), lasted(answer["seconds"])
+    names = ", ".join(answer["systems"])
+    time = lasted(answer["seconds"])
     note = "" if answer["serves"] else f"\n{NOT_OWNER}"
     return f"Paused on this node for {time}, or until 'flip resume': {names}.{note}"
 
@@ -188,7 +189,8 @@ def add(subparsers: Any) -> None:
 
 
 def run(name: str, args: argparse.Namespace) -> int:
-    order, given = ORDERS[name], vars(args)
+    order = ORDERS[name]
+    given = vars(args)
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
     path = control_socket(args)
     answer = client.request(path, name, timeout=order.timeout, **arguments)

@@ -106,7 +106,9 @@ def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: 
     :param ready: wait until that run is also ready and acting, unless the node was removed.
     :raises ProcessLookupError: the node has no process.
     """
-    deadline, shown, ended = time.monotonic() + RETURNING, None, False
+    deadline = time.monotonic() + RETURNING
+    shown = None
+    ended = False
     while True:
         status = None
         for socket in sockets:
@@ -114,7 +116,8 @@ def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: 
                 status = client.request(socket, "status")
         now = time.monotonic()
         # Twice in a row, because a scan of the processes can miss one that forks meanwhile.
-        before, ended = ended, status is None and lineage.has_ended()
+        before = ended
+        ended = status is None and lineage.has_ended()
         if before and ended:
             raise ProcessLookupError
         if status is not None and status["boot"] == boot:

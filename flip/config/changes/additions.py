@@ -181,7 +181,8 @@ def _checks(
 
 def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> Iterator[Addition]:
     path: JsonPath = ("cluster", "system", name)
-    system, config = parts.systems[name], per_server.merged(parts, name)
+    system = parts.systems[name]
+    config = per_server.merged(parts, name)
     yield from _unknown_parameters(config, release)
     if Form.PER_SERVER_CONFIG in release.forms:
         for id in (id for id, one in parts.servers.items() if name in listed(one)):

@@ -18,7 +18,8 @@ Values = Mapping[str, Any]  # the JSON value of a configuration file
 
 def canonical(file: Values) -> dict[str, Any]:
     """Return a configuration with aliases and equivalent notations normalized."""
-    parts, result = PartialDocument(file), dict(file)
+    parts = PartialDocument(file)
+    result = dict(file)
     if isinstance(key := file.get("key"), list) and len(key) == 1:
         result["key"] = key[0]
     result["servers"] = {id: _server(server) for id, server in parts.servers.items()}

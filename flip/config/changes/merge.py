@@ -29,7 +29,8 @@ class MergeConflict(NamedTuple):
         undone = f" (revision {self.undone} has undone this edit)" if self.undone else ""
         if self.path == ("key",):
             return f"key: the file and the cluster have different new keys{undone}"
-        edited, committed = _shown(self.path, self.edited), _shown(self.path, self.committed)
+        edited = _shown(self.path, self.edited)
+        committed = _shown(self.path, self.committed)
         return f"{place(self.path)}: {edited} in the file, {committed} in the cluster{undone}"
 
 
@@ -49,7 +50,8 @@ def merge(base: Values, edited: Values, committed: Values) -> Merged:
     If the result is equivalent to `committed` or to `edited`, that same object is returned.
     """
     conflicts: list[MergeConflict] = []
-    ours, theirs = canonical(edited), canonical(committed)
+    ours = canonical(edited)
+    theirs = canonical(committed)
     result = canonical(_merge((), canonical(base), ours, theirs, conflicts))
     if identical(result, theirs):
         return Merged(committed, tuple(conflicts))

@@ -55,7 +55,8 @@ def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
 
     Only a revision can fence the old lease, so nodes must not make such a change one by one.
     """
-    old, new = exclusive_slots(before.systems), exclusive_slots(after.systems)
+    old = exclusive_slots(before.systems)
+    new = exclusive_slots(after.systems)
     left = {one.resource for one in old - new}
     moved = sorted({(one.system, one.datum) for one in new - old if one.resource in left})
     for system, datum in moved[:LISTED]:
@@ -95,7 +96,9 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
             found += _settings(("servers", id), server, after.servers[id], {"id"})
     found += _name_changes("cluster.system", before.systems, after.systems)
     for name in sorted(before.systems.keys() & after.systems.keys()):
-        path, old, new = ("cluster", "system", name), before.systems[name], after.systems[name]
+        path = ("cluster", "system", name)
+        old = before.systems[name]
+        new = after.systems[name]
         found += _name_changes(
             place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
         )
@@ -111,10 +114,13 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
 def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]:
     """List the differences between two valid files, without values, which may be secret."""
     if not path:
-        before, after = canonical(before), canonical(after)
+        before = canonical(before)
+        after = canonical(after)
     found = []
     for name in sorted({**before, **after}):
-        old, new, here = before.get(name), after.get(name), (*path, name)
+        old = before.get(name)
+        new = after.get(name)
+        here = (*path, name)
         if identical(old, new):
             continue
         if isinstance(old, dict) and isinstance(new, dict):

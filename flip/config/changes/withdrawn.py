@@ -51,7 +51,8 @@ def _replacements(path: JsonPath, old: Any, new: Any) -> Iterator[Replacement]:
     if old is new or (old is not ABSENT and new is not ABSENT and identical(old, new)):
         return
     if is_name_list(path) and isinstance(old, list) and isinstance(new, list):
-        old, new = by_name(old), by_name(new)
+        old = by_name(old)
+        new = by_name(new)
         orders = [name for name in old if name in new], [name for name in new if name in old]
         if orders[0] != orders[1]:
             yield Replacement(path, *orders, (_digest(path, orders[0]),))

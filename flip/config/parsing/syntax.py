@@ -258,9 +258,11 @@ RULES: tuple[Callable[[Position], Iterator[str]], ...] = (
 
 def _last_text(line: str) -> str:
     """Return the string literal at the end of a line, or "" if there is none."""
-    last, end = "", 0
+    last = ""
+    end = 0
     for match in re.finditer(TEXT, line):
-        last, end = match.group(), match.end()
+        last = match.group()
+        end = match.end()
     return "" if line[end:].strip() else last
 
 
@@ -288,6 +290,7 @@ def _excerpt(text: str, position: int) -> str:
 
 
 def _mask(match: re.Match[str]) -> str:
-    start, end = match.start(1) - match.start(), match.end(1) - match.start()
+    start = match.start(1) - match.start()
+    end = match.end(1) - match.start()
     whole = match.group()
     return whole[:start] + re.sub(r"[^\s\[\]\",]", "*", whole[start:end]) + whole[end:]

@@ -150,7 +150,8 @@ def _invalid_values(
     for setting in settings:
         if setting.name not in config or conforms(config[setting.name], setting.schema):
             continue
-        value, path = config[setting.name], places[setting.name]
+        value = config[setting.name]
+        path = places[setting.name]
         if setting.name == "announce" and isinstance(value, Mapping):
             yield from _unknown_settings(value, path, ANNOUNCE)
             yield from _invalid_values(value, _under(path, value), ANNOUNCE)
@@ -213,7 +214,8 @@ def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
 
 
 def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
-    interface, label = config.get("interface"), config.get("label")
+    interface = config.get("interface")
+    label = config.get("label")
     if config.get("virtual_mac"):
         if isinstance(label, str) and len(label.encode()) > MACVLAN_LABEL:
             message = f"expected at most {MACVLAN_LABEL} bytes with virtual_mac, not {shown(label)}"
@@ -244,7 +246,8 @@ def _member(
     if never_of_one(found.packed):
         yield ValidationIssue(path, f"{shown(text)} {never_of_one(found.packed)}")
         return
-    prefix, longest = config.get("prefix"), 8 * len(found.packed)
+    prefix = config.get("prefix")
+    longest = 8 * len(found.packed)
     if found.prefix is None and isinstance(prefix, int) and prefix > longest:
         message = f"prefix length {prefix} is too long for an IPv{6 if ':' in text else 4} address"
         yield ValidationIssue(path, f'{message}; write "{text}/{longest}"')
@@ -289,7 +292,8 @@ def virtual_mac_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 def _mac_uses(parts: PartialDocument, name: str) -> dict[str, list[tuple[str, JsonPath]]]:
     """Return a system's data points by virtual MAC, each with the path of the setting."""
-    system, path = parts.systems[name], ("cluster", "system", name)
+    system = parts.systems[name]
+    path = ("cluster", "system", name)
     inherited = _own_mac(system, path) or _own_mac(parts.cluster, ("cluster",))
     uses: dict[str, list[tuple[str, JsonPath]]] = {}
     for at, written in written_points(system):

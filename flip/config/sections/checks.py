@@ -299,7 +299,8 @@ def check_interval(system: Section) -> float:
 def _check(given: Section) -> Check:
     value = partial(value_of, CHECK, given)
     kind = next(kind for kind in KINDS if kind in given)
-    expect, send = given.get("expect", ""), given.get("send", "")
+    expect = given.get("expect", "")
+    send = given.get("send", "")
     return Check(
         kind=kind,
         target=executable(given[kind]),
@@ -390,7 +391,8 @@ def _verify_faults(
 def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     room = ROLE_ROOM
     for name, system in parts.systems.items():
-        path, given = ("cluster", "system", name, "check"), system.get("check", {})
+        path = ("cluster", "system", name, "check")
+        given = system.get("check", {})
         checks = _placed(parts, path, given) if isinstance(given, list) else [(given, path)]
         places = [(*here, "role") for one, here in checks if one.get("role")]
         if not places:

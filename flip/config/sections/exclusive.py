@@ -56,7 +56,8 @@ def shortest_lease(top: Section, system: Section) -> float:
     With a provider, the kernel enforces the lease. It counts whole seconds and may be late.
     With a fence, no hook has to finish in time.
     """
-    ping, hook = ping_timeout(top), hook_timeout(system)
+    ping = ping_timeout(top)
+    hook = hook_timeout(system)
     if "fence" in system:
         return max(SHORTEST_FENCED_LEASE, FENCED_PARTS * (ping + WHOLE_SECOND))
     if "provider" not in system:
@@ -109,7 +110,8 @@ def _faults(
 def _voters(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
-    known, lost = parts.servers, (*path, "voters") in parts.lost
+    known = parts.servers
+    lost = (*path, "voters") in parts.lost
     if "voters" not in system and not lost and len(known) > MAX_VOTERS:
         message = f"required with {len(known)} servers; list at most {MAX_VOTERS} of them as voters"
         yield ValidationIssue((*path, "voters"), message)
@@ -125,8 +127,10 @@ def _lease(
     timings = ((*path, "hook_timeout"), (*path, "lease"), (*path, "fence"), ("ping_timeout",))
     if any(timing in parts.lost for timing in timings):
         return
-    ping, hook = ping_timeout(parts.top), hook_timeout(system)
-    least, given = shortest_lease(parts.top, system), lease(parts.top, system)
+    ping = ping_timeout(parts.top)
+    hook = hook_timeout(system)
+    least = shortest_lease(parts.top, system)
+    given = lease(parts.top, system)
     if given < least:
         terms = f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
         if "fence" in system:
@@ -144,7 +148,8 @@ def _lease(
 
 
 def _quorum(parts: PartialDocument, exclusive: list[str]) -> Iterator[ValidationIssue]:
-    quorum, count = parts.top.get("quorum"), len(parts.servers)
+    quorum = parts.top.get("quorum")
+    count = len(parts.servers)
     if exclusive and quorum is not None and count and 2 * quorum <= count:
         message = f"{quorum} of {count} is not a majority, which exclusive systems"
         least = count // 2 + 1

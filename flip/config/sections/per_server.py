@@ -93,7 +93,8 @@ def unlisted(
 
 
 def _system_config(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    systems, servers = Suggestions(parts.systems), Suggestions(parts.servers)
+    systems = Suggestions(parts.systems)
+    servers = Suggestions(parts.servers)
     for id, server in parts.servers.items():
         for name in server.get("system_config", ()):
             if parts.knows_systems and name not in parts.systems:

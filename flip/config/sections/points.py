@@ -50,7 +50,8 @@ def special(data: Iterable[Written], config: Mapping[str, Any]) -> dict[str, Poi
         if isinstance(written, str):
             continue
         own = {} if isinstance(written, list) else written
-        id, own_config = id_of(written), own.get("config", {})
+        id = id_of(written)
+        own_config = own.get("config", {})
         found[id] = Point(
             id, members_of(written), own.get("prefer"), {**config, **own_config}, own_config
         )
@@ -143,7 +144,8 @@ def _preferences(
     for at, written in data:
         if isinstance(written, str | list) or "prefer" not in written:
             continue
-        id, here = written["prefer"], (*path, at, "prefer")
+        id = written["prefer"]
+        here = (*path, at, "prefer")
         if type is not None and TYPES[type] != "shard":
             yield ValidationIssue(here, f"requires type shard, but the system's type is {type}")
         elif message := unlisted(parts, name, id, guesses, "prefer a different server"):

@@ -131,7 +131,8 @@ def faults(
     """
     if not any(config.get(setting) for setting in READERS):
         return
-    addresses, first = _addresses(system, config), dict[tuple[Any, ...], JsonPath]()
+    addresses = _addresses(system, config)
+    first = dict[tuple[Any, ...], JsonPath]()
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             path = (*places[setting], at)
@@ -176,7 +177,8 @@ def _addresses(system: Section, config: Mapping[str, Any]) -> _SystemAddresses:
 def _parse_entry(
     setting: str, text: str, config: Mapping[str, Any], addresses: _SystemAddresses
 ) -> RouteOrRule:
-    words, interfaces = READERS[setting](text), addresses.interfaces
+    words = READERS[setting](text)
+    interfaces = addresses.interfaces
     ends = (words[word] for word in ("from", "to") if word in words)
     named = (words.get("src"),) if setting == "routes" else map(_single, ends)
     owner = next((ip for ip in named if ip in interfaces), None)

@@ -52,7 +52,8 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         yield from _address(parts, ("witness", "ping", at), address)
     lost = (("witness", "interval"), ("witness", "timeout"), ("ping_timeout",))
     if not any(path in parts.lost for path in lost):
-        interval, timeout = _interval(parts.top, given), _timeout(parts.top, given)
+        interval = _interval(parts.top, given)
+        timeout = _timeout(parts.top, given)
         if timeout < LEAST_INTERVALS * interval:
             message = f"expected at least {LEAST_INTERVALS} times the interval ({interval:g})"
             yield ValidationIssue(("witness", "timeout"), f"{message}, not {timeout:g}")

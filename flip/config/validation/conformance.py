@@ -48,7 +48,9 @@ _TYPES: dict[str, Callable[[Any], bool]] = {
     "number": _is_number,
     "integer": lambda value: _is_number(value) and value % 1 == 0,
 }
-_STRING, _ARRAY, _OBJECT = _TYPES["string"], _TYPES["array"], _TYPES["object"]
+_STRING = _TYPES["string"]
+_ARRAY = _TYPES["array"]
+_OBJECT = _TYPES["object"]
 
 
 def _always(value: Any) -> bool:

@@ -40,7 +40,8 @@ def ports_explicit(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def quorum_in_range(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    quorum, count = parts.top.get("quorum"), len(parts.servers)
+    quorum = parts.top.get("quorum")
+    count = len(parts.servers)
     if quorum is not None and count and quorum > count:
         message = f"expected at most {count}, the number of servers, not {quorum}"
         yield ValidationIssue(("quorum",), message)

@@ -80,7 +80,8 @@ def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
 
 
 def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    count, needed = len(config.servers), config.quorum
+    count = len(config.servers)
+    needed = config.quorum
     if config.joining:
         return  # a join file may not list all servers
     if count == 1:
@@ -322,7 +323,8 @@ def _programs(config: Config) -> Iterator[tuple[JsonPath, Program]]:
     if config.notify is not None:
         yield ("notify",), config.notify
     for name in config.me.systems:
-        system, path = config.systems[name], ("cluster", "system", name)
+        system = config.systems[name]
+        path = ("cluster", "system", name)
         for setting in ("alive", "down", "verify", "notify", "on_acquire", "on_release"):
             if program := getattr(system, setting):
                 yield (*path, setting), program
@@ -370,7 +372,8 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
         word = "lease" if system.exclusive else "kernel_lease"
         lease = system.lease if system.exclusive else system.addressing.kernel_lease
         place = ("cluster", "system", name, *((word,) if system.exclusive else ("config", word)))
-        count, shared = len(system.data), system.addressing.shared_lease
+        count = len(system.data)
+        shared = system.addressing.shared_lease
         if shared and (obstacle := _sharing_obstacle(system, host)):
             message = (
                 f"has no effect on this host, so each address has its own lifetime: {obstacle}"
@@ -378,7 +381,8 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
             yield ValidationIssue(("cluster", "system", name, "config", "shared_lease"), message)
         elif shared:
             count = sum(":" in datum for datum in system.data)
-        taken, removing = SEARCH * count**2, sweep(len(system.data))
+        taken = SEARCH * count**2
+        removing = sweep(len(system.data))
         if system.exclusive and removing > SWEEPING * lease:
             least = math.ceil(removing / SWEEPING)
             message = (

@@ -125,7 +125,8 @@ def _rules(instances: Sequence[Instance]) -> list[str]:
 def _routes(ledger: Ledger, plan: SystemPlan, node: str) -> list[str]:
     instances = plan.everywhere[node]
     vips = {ip: address for one in instances for ip, address in one.addresses.items()}
-    texts, subnets = [], _VipSubnets(vips.values())
+    texts = []
+    subnets = _VipSubnets(vips.values())
     for route in (route for one in instances for route in one.routes["routes"]):
         text = route.text
         if node in plan.assumed and "src" in route.words and route.words["src"] not in vips:
@@ -145,7 +146,8 @@ def _with_own_source(ledger: Ledger, plan: SystemPlan, node: str, route: Virtual
         " sure, import the files of all nodes.",
         route.directive,
     )
-    words, own = route.text.split(), plan.addresses[node]
+    words = route.text.split()
+    own = plan.addresses[node]
     source = str(route.words["src"])
     if source == plan.addresses[next(iter(plan.instances))] and (":" in own) == (":" in source):
         words[words.index("src") + 1] = own

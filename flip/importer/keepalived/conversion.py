@@ -73,7 +73,8 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     ledger.stop_if_refused()
     _describe_cluster(ledger, len(nodes.addresses) + len(options.arbiters))
     conversion.entries = ledger.entries
-    conversion.actions, conversion.differences = ledger.actions, ledger.differences
+    conversion.actions = ledger.actions
+    conversion.differences = ledger.differences
     return conversion
 
 

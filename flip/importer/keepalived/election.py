@@ -31,7 +31,9 @@ class Ranking:
     """
 
     def __init__(self, ledger: Ledger, plan: SystemPlan, weights: Weights) -> None:
-        self._ledger, self._plan, self._weights = ledger, plan, weights
+        self._ledger = ledger
+        self._plan = plan
+        self._weights = weights
         self._known = sorted(plan.instances, key=self._rank, reverse=True)
         self._refuse_crossed_group()
         self.order = [*self._known, *plan.assumed]
@@ -63,7 +65,9 @@ class Ranking:
 
     def failback(self) -> Any:
         """Return the `failback` setting, and predict where it differs from preemption."""
-        plan, difference, delays = self._plan, self._ledger.difference, self._delays()
+        plan = self._plan
+        difference = self._ledger.difference
+        delays = self._delays()
         delay = delays[0]
         if len({*delays}) > 1:
             difference(
@@ -225,7 +229,8 @@ class _Pair:
 
     @classmethod
     def of(cls, ranking: Ranking, better: str, worse: str, cases: Sequence[Failures]) -> _Pair:
-        priorities, leaders = cache(ranking.priorities), dict[Failures, str | None]()
+        priorities = cache(ranking.priorities)
+        leaders = dict[Failures, str | None]()
         for case in cases:
             ours, theirs = map(priorities, (better, worse), case)
             leaders[case] = (

@@ -34,7 +34,9 @@ class Nodes:
     ) -> None:
         self.addresses = dict(options.nodes)
         self.ids: dict[NodeFile, str] = {}
-        self._ledger, self._files, self._options = ledger, files, options
+        self._ledger = ledger
+        self._files = files
+        self._options = options
         self._vips = {ip for file in files for one in file.instances for ip in one.addresses}
         # Instances on other networks name the same nodes by other addresses. One is enough.
         router = min(routers, key=self._rank, default={})
@@ -140,7 +142,8 @@ class Nodes:
             if id is not None:
                 self.ids[file] = id
                 free.remove(id)
-        guessed, reason = False, "the order of --node"
+        guessed = False
+        reason = "the order of --node"
         for file in self._files:
             if file in self.ids:
                 continue
@@ -148,7 +151,8 @@ class Nodes:
             possible = [id for id in free if self.addresses[id] not in peers] or free
             id = possible[0]
             if len(self._files) == 1 and self._options.here in possible:
-                id, reason = self._options.here, "this host"
+                id = self._options.here
+                reason = "this host"
             guessed = guessed or len(possible) > 1
             self.ids[file] = id
             free.remove(id)

@@ -306,7 +306,8 @@ class _NodeReader:
 
     def _without_group_trackers(self, instance: Instance) -> Instance:
         """Drop the weights that the group's entry for the same tracker replaces."""
-        kept, shared = [], instance.group.checks if instance.group else {}
+        kept = []
+        shared = instance.group.checks if instance.group else {}
         awaited = instance.group.unweighted_scripts if instance.group else ()
         for it in instance.trackers:
             if it.weight and it.check in shared.get(it.name, ()):
@@ -333,7 +334,8 @@ class _NodeReader:
         version = self._version(block, link, strict)
         election = self._election(block, strict, version)
         self._read_accept_mode(block, strict_line, version, election.priority)
-        source, peers = self._source(block, link), self._peers(block, link)
+        source = self._source(block, link)
+        peers = self._peers(block, link)
         group = self._multicast_group(block, link)
         if not peers:
             self._claim_router(directive, link, group)
@@ -450,13 +452,15 @@ class _NodeReader:
                 f" addresses without dev of a unicast one. flip puts them on {link.interface}.",
                 instance,
             )
-        everywhere, vmac = block.last("use_vmac_addr", values=0), block.last("use_vmac", values=0)
+        everywhere = block.last("use_vmac_addr", values=0)
+        vmac = block.last("use_vmac", values=0)
         for line in filter(None, (everywhere, vmac)):
             resources.report_virtual_mac(ledger, line)
         link = replace(link, everywhere=everywhere is not None)
         if vmac is None:
             return link
-        name, mac = f"{self._defaults.value('vmac_prefix') or 'vrrp'}.{link.router}", None
+        name = f"{self._defaults.value('vmac_prefix') or 'vrrp'}.{link.router}"
+        mac = None
         for word in vmac.words[1:3]:
             if ":" not in word:
                 name = word
@@ -556,7 +560,8 @@ class _NodeReader:
 
     def _read_authentication(self, block: Block) -> tuple[str, int | None]:
         """Take the authentication, and return its type and the hash of its password, if valid."""
-        auth_type, password = "", None
+        auth_type = ""
+        password = None
         for section in block.take("authentication"):
             reason = "flip encrypts its traffic with a new cluster key"
             self._ledger.enter(section.location, section.keyword, Disposition.NOT_NEEDED, reason)

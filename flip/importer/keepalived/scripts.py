@@ -28,7 +28,8 @@ class ScriptConversion:
     """Adds scripts and their users to systems, and accounts for them in the ledger."""
 
     def __init__(self, ledger: Ledger, options: ImportOptions) -> None:
-        self._ledger, self._options = ledger, options
+        self._ledger = ledger
+        self._options = options
         self._effects = cache(script_effects.effects)
 
     def add(
@@ -98,7 +99,8 @@ class ScriptConversion:
 
     def review_check(self, tracker: Tracker) -> None:
         """Review a check. Refuse it if it relies on keepalived for the failover."""
-        ledger, command = self._ledger, tracker.command
+        ledger = self._ledger
+        command = tracker.command
         if command is None:
             if "run" in tracker.check:
                 text = (
@@ -138,7 +140,8 @@ class ScriptConversion:
 
     def _confirm_signal(self, command: Command) -> None:
         """Report a test with signal 0 that may never have worked, whereas its replacement will."""
-        program, account = command.argv[0], command.account.partition(":")[0]
+        program = command.argv[0]
+        account = command.account.partition(":")[0]
         if self._options.here is not None and shutil.which(program) is None:
             cause = f"This host lacks {program}, so keepalived ignores this check here."
         elif account != "root":
@@ -160,7 +163,8 @@ class ScriptConversion:
         self._review(command, self._effects(command.argv), notifies=True)
 
     def _review(self, command: Command, found: Effects, *, notifies: bool) -> None:
-        ledger, line = self._ledger, command.directive
+        ledger = self._ledger
+        line = command.directive
         for note in script_review.remarks(found, notifies=notifies):
             ledger.actions.append(replace(note, locations=note.locations or (line.location,)))
         if self._options.script_users:

@@ -106,7 +106,9 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     :param user: the `script_user`.
     """
     block = Block(ledger, directive.block)
-    script, account, weight = block.last("script"), block.last("user"), block.last("weight")
+    script = block.last("script")
+    account = block.last("user")
+    weight = block.last("weight")
     interval, interval_line = block.number("interval", 0, 86400, whole=False)
     timeout, timeout_line = block.number("timeout", 0, 86400, whole=False)
     rise, rise_line = block.number("rise", 1, 1000)
@@ -157,8 +159,10 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
 def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     """Read a `vrrp_track_process` block."""
     block = Block(ledger, directive.block)
-    process, weight = block.last("process", first=True), block.last("weight", first=True)
-    full, match = block.last("full_command", values=0), block.last("param_match", values=0)
+    process = block.last("process", first=True)
+    weight = block.last("weight", first=True)
+    full = block.last("full_command", values=0)
+    match = block.last("param_match", values=0)
     forbidden = any(one.words[:2] == ("quorum_max", "0") for one in directive.block or ())
     limit = block.last("quorum_max", preferred="0") if forbidden else None
     timing, delays = process_delays.read(ledger, block, forbidden=forbidden)

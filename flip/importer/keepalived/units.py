@@ -120,15 +120,18 @@ def _interpret(script: str, argv: Sequence[str]) -> list[Step] | None:
     variables = {str(number): word for number, word in enumerate(argv)}
     steps: list[Step] = []
     subject: str | None = None  # of the open `case`
-    active, matched = True, False
+    active = True
+    matched = False
     for statement in shell.statements(script):
         keywords = iter(statement.keywords)
         for keyword in keywords:
             if keyword == "case" and subject is None:
-                subject, matched = shell.expanded(shell.unquoted(next(keywords)), variables), False
+                subject = shell.expanded(shell.unquoted(next(keywords)), variables)
+                matched = False
                 next(keywords)
             elif keyword == "esac":
-                subject, active = None, True
+                subject = None
+                active = True
             elif keyword[1:].endswith(")") and subject is not None and "$" not in subject:
                 patterns = shell.unquoted(keyword[:-1]).split("|")
                 active = not matched and any(fnmatchcase(subject, one) for one in patterns)

@@ -129,7 +129,8 @@ class Changes:
     async def _restore(self, saved: Sequence[SavedRoute]) -> None:
         requests = restoring(saved)
         while requests:
-            some, requests = requests[: self._exchange.batch], requests[self._exchange.batch :]
+            some = requests[: self._exchange.batch]
+            requests = requests[self._exchange.batch :]
             with suppress(AddressError):  # netlink is down
                 await self._exchange.execute(partial(tuple, some))
 
@@ -154,7 +155,8 @@ class Changes:
         def build() -> Sequence[bytes]:
             nonlocal made, notifications
             planned = self._planner()
-            made, notifications = bulk(changes, self._table, planned), self._watch.notifications
+            made = bulk(changes, self._table, planned)
+            notifications = self._watch.notifications
             return made.messages if made else ()
 
         succeeded = await self._exchange.repeat(build)
@@ -186,7 +188,8 @@ class Changes:
         anchorings: dict[tuple[int, str | None], Request] = {}
 
         def build() -> list[Request]:
-            planned, requests = self._planner(), []
+            planned = self._planner()
+            requests = []
             for change in changes:
                 try:
                     plans.append(made := planned(change))
@@ -216,11 +219,13 @@ class Changes:
     def _planner(self) -> Callable[[AddAddress | RemoveAddress], Plan]:
         """Return a planner for the changes that are about to be sent."""
         self._watch.drain()  # interface indexes may have changed
-        now, planned = self._now(), planner(self._table)
+        now = self._now()
+        planned = planner(self._table)
         return lambda change: planned(_capped(change, now))
 
     def _result(self, plan: Plan, result: RequestResult) -> AddressError | None:
-        address, removes = plan.change.address, isinstance(plan.change, RemoveAddress)
+        address = plan.change.address
+        removes = isinstance(plan.change, RemoveAddress)
         place = plan.number, address.ip, address.prefix
         if result.errno == 0 or (removes and self._is_gone(place, result)):
             return self._record(plan, [address])[0]
@@ -230,7 +235,8 @@ class Changes:
 
     def _record(self, plan: Plan, addresses: Sequence[Address]) -> _Results:
         """Record in the table that the kernel has executed a plan for these addresses."""
-        change, table = plan.change, self._table
+        change = plan.change
+        table = self._table
         if isinstance(change, RemoveAddress):
             self._watch.change(partial(table.remove_all, plan.number, addresses))
             return [None] * len(addresses)

@@ -62,7 +62,8 @@ class AddressOrder:
 
     def add_all(self, number: int, ips: Collection[str], scope: int) -> None:
         """Record /32 addresses that flip added without a notification from the kernel."""
-        position, virtual = _Position(scope, next(self._serials)), self._virtual[number]
+        position = _Position(scope, next(self._serials))
+        virtual = self._virtual[number]
         self.sources.claim_all(number, ips)
         self._claimed.update(ips)
         for ip in ips:
@@ -76,7 +77,8 @@ class AddressOrder:
         self.sources.add(message)
         if ":" in message.ip or message.anchor or message.flags & SECONDARY:
             return False
-        own, virtual = self._own[message.number], self._virtual[message.number]
+        own = self._own[message.number]
+        virtual = self._virtual[message.number]
         if (message.ip, message.prefix) in own or (message.prefix == 32 and message.ip in virtual):
             return False
         foreign = ":" in message.label or message.scope != UNIVERSE  # perhaps another cluster's VIP

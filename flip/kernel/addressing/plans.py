@@ -49,7 +49,8 @@ class Plan(NamedTuple):
 
 def planner(table: Table) -> Callable[[AddAddress | RemoveAddress], Plan]:
     """Return `plan` bound to a table for one batch, reading each interface's sysctls once."""
-    answers, promoting = cache(answers_for_host), cache(promotes)
+    answers = cache(answers_for_host)
+    promoting = cache(promotes)
     return partial(plan, table=table, answers=answers, promoting=promoting, batch=set())
 
 
@@ -66,7 +67,8 @@ def plan(
     :param batch: what the earlier plans of the same batch do, which the table does not show yet.
     :raises AddressError: the change is impossible, or its deadline is too close.
     """
-    address, numbers = change.address, _numbers(change, table)
+    address = change.address
+    numbers = _numbers(change, table)
     batch = set() if batch is None else batch
     if isinstance(change, AddAddress):
         if not numbers:
@@ -77,7 +79,8 @@ def plan(
         return made._replace(
             requests=[*requests, *made.requests, *after], after=made.after + len(after)
         )
-    requests, after = [], []
+    requests = []
+    after = []
     for number in numbers:
         requests += _promoting(address, number, table, promoting, batch)
         before, after = _unrouting(address, number, table, batch)
@@ -87,7 +90,8 @@ def plan(
 
 def routing(address: Address, valid: int | None, table: Table, batch: set[Hashable]) -> Surrounding:
     """Return the requests that must surround each one that sets the lifetime of an address."""
-    link, borrow = table.links[address.interface], table.order.supervised
+    link = table.links[address.interface]
+    borrow = table.order.supervised
     return table.subnet_routes.adding(address, link, valid, batch, borrow=borrow)
 
 
@@ -137,7 +141,9 @@ def _plan_add(
         raise other_prefix(address, existing)
     if change.valid == 0 and change.by is not None:
         raise too_late(address)
-    scope, anchor, source = UNIVERSE, None, False
+    scope = UNIVERSE
+    anchor = None
+    source = False
     if address.version == 4 and address.prefix == 32:
         hideable = answers(address.interface)
         table.order.claim(number, address.ip)

@@ -57,7 +57,8 @@ def alike(changes: Sequence[AddAddress | RemoveAddress]) -> int:
     Only /32 addresses qualify, because changing an address with a shorter prefix can affect the
     rest of its subnet.
     """
-    interface, rest = changes[0].address.interface, changes[0][1:]
+    interface = changes[0].address.interface
+    rest = changes[0][1:]
     for count, change in enumerate(changes):
         name, ip, prefix = change[0]
         if prefix != 32 or name != interface or ":" in ip or change[1:] != rest:
@@ -74,7 +75,8 @@ def bulk(
 
     :raises AddressError: the first change cannot be planned.
     """
-    addresses, first = [change[0] for change in changes], planned(changes[0])
+    addresses = [change[0] for change in changes]
+    first = planned(changes[0])
     if len(first.requests) != 1 or not table.treats_alike(first.number, addresses):
         return None
     if isinstance(first.change, RemoveAddress) and addresses[0] not in table.addresses:
@@ -173,7 +175,8 @@ class BulkRenewer:
     async def _packed(self, renewal: Renewal) -> _Packed | None:
         """Pack a renewal; return None if any address needs more than a new lifetime."""
         table = self._table
-        packed, planned = _Packed(table.revision, table.losses), planner(table)
+        packed = _Packed(table.revision, table.losses)
+        planned = planner(table)
         for at in range(0, len(renewal), AT_ONCE):
             await self._pace.checkpoint()
             additions = renewal[at : at + AT_ONCE]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 
-CONF, CONF6 = "/proc/sys/net/ipv4/conf", "/proc/sys/net/ipv6/conf"
+CONF = "/proc/sys/net/ipv4/conf"
+CONF6 = "/proc/sys/net/ipv6/conf"
 NOT_OF_THE_HOST = 3  # arp_ignore value: do not answer for addresses of scope "host"
 
 

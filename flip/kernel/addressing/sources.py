@@ -97,7 +97,8 @@ class SourceRule:
 
     def misjudged(self, number: int) -> list[str]:
         """Return flip's IPv6 addresses on an interface whose deprecation has to change."""
-        wanted, found = self.needs_vip(number, 6), self._usable.get(number, {}).items()
+        wanted = self.needs_vip(number, 6)
+        found = self._usable.get(number, {}).items()
         return [
             ip for ip, usable in found if usable != wanted and ":" in ip and ip in self._claimed
         ]
@@ -137,7 +138,8 @@ class SourceRule:
         fleeting = message.valid is not None and message.valid <= TEMPORARY_LIFETIME
         if version == 6 and message.prefix < 128 and message.flags & DEPRECATED and fleeting:
             return  # a `temporary_address`
-        usable, virtual = message.scope == UNIVERSE, False
+        usable = message.scope == UNIVERSE
+        virtual = False
         if message.prefix == (32 if version == 4 else 128):
             usable = usable and not (version == 6 and message.flags & DEPRECATED)
             self._usable[message.number][message.ip] = usable
@@ -189,7 +191,8 @@ class SourceRule:
     def _reclassify(self, number: int, ip: str) -> None:
         """Stop taking a VIP for an address of the host."""
         self.disown(number, ip)
-        own, single = self._own[number, _version(ip)], (ip, 128 if ":" in ip else 32)
+        own = self._own[number, _version(ip)]
+        single = (ip, 128 if ":" in ip else 32)
         if self._unshare(number, ip) or single in own:
             own.discard(single)
             self._changed()

@@ -183,7 +183,8 @@ class SubnetRoutes:
         return Surrounding(before, after)
 
     def _has_lender(self, subnet: Subnet) -> bool:
-        owners, vips = self._owners.get(subnet, {}), self._vips[subnet]
+        owners = self._owners.get(subnet, {})
+        vips = self._vips[subnet]
         return any(owner.static and ip not in vips for ip, owner in owners.items())
 
     def _disowning(
@@ -247,7 +248,8 @@ def restore_route(address: Address, link: Link, valid: int | None) -> Request:
     """
     if subnet := subnet_of(link.number, address.ip, address.prefix):
         return _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, _metric(link, address), valid)
-    source, hosts = pack(address.ip), 32 - address.prefix
+    source = pack(address.ip)
+    hosts = 32 - address.prefix
     network = (int.from_bytes(source, "big") >> hosts << hosts).to_bytes(4, "big")
     numbers = {INTERFACE: link.number, METRIC: LAST_RESORT, TABLE: link.table}
     route = route_payload(

@@ -252,11 +252,9 @@ class Table:
         self, number: int, addresses: Iterable[Address], assigned: Assigned, anchor: str | None
     ) -> None:
         """Record added addresses with this anchor only; an existing address keeps its label."""
-        name, anchors, anchored = (
-            self._names.get(number),
-            (anchor,),
-            bool(anchor or self.anchor_index),
-        )
+        name = self._names.get(number)
+        anchors = (anchor,)
+        anchored = bool(anchor or self.anchor_index)
         for address in addresses:
             if anchored and address.prefix == 32:
                 self.anchor_index.note(number, address.ip, anchors)

@@ -153,7 +153,8 @@ class KernelWatch:
         # After an overflow, the kernel drops notifications until the queue is empty. The queued
         # ones predate the dump, and replaying them on top of it would resurrect deleted addresses.
         self.drain()
-        self._stale, self._replay = False, []
+        self._stale = False
+        self._replay = []
         try:
             links = await self._exchange.listing(all_links(), read_new_link)
             addresses = []
@@ -289,7 +290,8 @@ class LinkWatch:
     """The part of `flip.kernel.interface.Kernel` that reports links; it needs no capabilities."""
 
     def __init__(self, reactor: Any) -> None:
-        pace, netlink = TimeSlicer(reactor), HostSockets().netlink
+        pace = TimeSlicer(reactor)
+        netlink = HostSockets().netlink
         self._table = table = Table(reactor.seconds, lambda what: self._notifier.touched(what))
         self._notifier = ChangeNotifier(reactor, pace, table.addresses, table.links)
         self._exchange = KernelRequests(

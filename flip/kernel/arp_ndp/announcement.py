@@ -60,15 +60,19 @@ class Gateways:
 
         :param link: the interface's attributes, which tell its VRF.
         """
-        now, key = self._now(), (interface, version)
+        now = self._now()
+        key = (interface, version)
         read, gateways, routing = self._known.get(key, (-math.inf, [], False))
         if now - read >= MOMENT:
             if version == 4 and link is not None and link.table:
-                gateways, routing = _in_vrf(link), False
+                gateways = _in_vrf(link)
+                routing = False
             elif version == 4:
-                gateways, routing = gateways4(interface), False
+                gateways = gateways4(interface)
+                routing = False
             else:
-                gateways, routing = gateways6(interface), forwards(interface)
+                gateways = gateways6(interface)
+                routing = forwards(interface)
             self._known[key] = now, gateways, routing
         return gateways, routing
 
@@ -105,7 +109,8 @@ def _frames(
     gateways: Sequence[bytes],
     routing: bool,
 ) -> Iterable[bytes]:
-    mac, broadcast = link.mac, link.broadcast
+    mac = link.mac
+    broadcast = link.broadcast
     if kind is AnnouncementKind.QUESTION:
         ask = frames.request_to if version == 4 else frames.solicitation_to
         return (ask(mac, own, gateway, broadcast) for own in packed for gateway in gateways)

@@ -11,7 +11,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 
-ETHERTYPE_ARP, ETHERTYPE_RARP = 0x0806, 0x8035
+ETHERTYPE_ARP = 0x0806
+ETHERTYPE_RARP = 0x8035
 ETHERTYPE_IPV6 = 0x86DD
 BROADCAST = b"\xff" * 6  # Ethernet; each InfiniBand interface has its own
 ETHERNET, INFINIBAND = 1, 32  # hardware types, the same in ARP and in netlink
@@ -21,7 +22,8 @@ ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
 # followed by the target's last 3 bytes
 SOLICITED_NODE = bytes.fromhex("ff0200000000000000000001ff")
 ICMPV6 = 58
-NEIGHBOUR_SOLICITATION, NEIGHBOUR_ADVERTISEMENT = 135, 136
+NEIGHBOUR_SOLICITATION = 135
+NEIGHBOUR_ADVERTISEMENT = 136
 CS6 = 0xC0  # network control traffic class (RFC 4594), to avoid queueing behind bulk traffic
 SOURCE_LINK_LAYER, TARGET_LINK_LAYER = 1, 2  # options
 ROUTER, SOLICITED, OVERRIDE = 1 << 31, 1 << 30, 1 << 29  # flags of an advertisement
@@ -144,6 +146,7 @@ def _group(destination: bytes, broadcast: bytes) -> bytes:
     if len(broadcast) == len(BROADCAST):
         return b"\x33\x33" + destination[-4:]
     # RFC 4391, 4: the scope and the partition are those of the interface's broadcast group.
-    scope, partition = 0x10 | broadcast[5] & 0x0F, broadcast[8:10]
+    scope = 0x10 | broadcast[5] & 0x0F
+    partition = broadcast[8:10]
     signature = bytes((0, 0xFF, 0xFF, 0xFF, 0xFF, scope, 0x60, 0x1B))
     return signature + partition + destination[6:]

@@ -36,8 +36,15 @@ from flip.kernel.sockets import LARGEST, NETLINK_NETFILTER, Sock
 
 # <linux/netfilter/nfnetlink.h> and <linux/netfilter/nf_tables.h>
 HEADER = struct.Struct("!BxH")  # family, and the subsystem of a batch
-BEGIN, END, NFTABLES = 16, 17, 10
-NEW_TABLE, DELETE_TABLE, NEW_CHAIN, NEW_RULE, NEW_SET, NEW_ELEMENTS = 0, 2, 3, 6, 9, 12
+BEGIN = 16
+END = 17
+NFTABLES = 10
+NEW_TABLE = 0
+DELETE_TABLE = 2
+NEW_CHAIN = 3
+NEW_RULE = 6
+NEW_SET = 9
+NEW_ELEMENTS = 12
 OWNER = 2  # NFT_TABLE_F_OWNER
 EXPIRING = 0x10  # NFT_SET_TIMEOUT
 INET, ARP = 1, 3  # table families
@@ -153,8 +160,10 @@ def _transaction(
         here = (one for one in addresses if one.version == 6 and one.interface in links)
         return [index(one.interface) + pack(one.ip) for one in here]
 
-    arp, inet = _Table(ARP, name, seconds), _Table(INET, name, seconds)
-    sender, interface = _load(NETWORK, 14, 4), _meta(OUTPUT_INTERFACE)
+    arp = _Table(ARP, name, seconds)
+    inet = _Table(INET, name, seconds)
+    sender = _load(NETWORK, 14, 4)
+    interface = _meta(OUTPUT_INTERFACE)
     is_request = _load(NETWORK, 6, 2) + _equals(frames.REQUEST.to_bytes(2, "big"))
     arp.drop("answers", IPV4, sender, four(entirely))
     arp.drop("requests", IPV4, is_request + sender, four(requests))

@@ -196,7 +196,8 @@ class PendingProbes:
 
     def _expire(self) -> None:
         """Complete the probes that have timed out."""
-        now, emptied = self._reactor.seconds(), [read() for read in self.catch_up]
+        now = self._reactor.seconds()
+        emptied = [read() for read in self.catch_up]
         if not all(emptied) and self._postponed < LONGEST_BACKLOG:
             self._postponed += 1
             self._timers.start(0, self._expire)
@@ -274,7 +275,8 @@ class ArpReader(_ReplyReader):
         if len(data) < ARP.size:
             return
         *_, operation, mac, _, _, target = ARP.unpack_from(data)
-        broadcast, claim = data.startswith(frames.BROADCAST), read_arp(data)
+        broadcast = data.startswith(frames.BROADCAST)
+        claim = read_arp(data)
         if claim is not None:
             # A gratuitous reply names its sender as the target too.
             reply = operation == frames.REPLY and target != claim[1]

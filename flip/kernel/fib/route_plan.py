@@ -57,7 +57,8 @@ def variants(entry: Entry) -> tuple[Entry, ...]:
 
 def plan_changes(installed: Iterable[Entry], wanted: Iterable[Entry]) -> list[Reroute]:
     """Return the changes to make, in order. Both arguments are in order of precedence."""
-    before, after = _by_slot(installed), _by_slot(wanted)
+    before = _by_slot(installed)
+    after = _by_slot(wanted)
     changes: list[Reroute] = []
     for key, entries in sorted(after.items(), key=lambda item: _stage(item[1][0])):
         arrange = _arrange_rules if isinstance(entries[0], Rule) else _arrange_routes
@@ -102,10 +103,13 @@ def _arrange_routes(installed: list[Entry], wanted: list[Entry]) -> list[Reroute
     present = set(installed)
     first = next((at for at, one in enumerate(wanted) if one in present), 0)
     kept, surplus = _keep(installed, wanted[first:])
-    front, back = wanted[:first], wanted[first + kept :]
+    front = wanted[:first]
+    back = wanted[first + kept :]
     # At metric 0 the host has a route too, and an appended one would end up behind it.
     if not kept or any(isinstance(one, Route) and not one.metric for one in back):
-        surplus, front, back = installed, wanted, []
+        surplus = installed
+        front = wanted
+        back = []
     return [
         *(Reroute(one, False) for one in surplus),
         *(Reroute(one, True) for one in reversed(front)),

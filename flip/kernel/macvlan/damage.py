@@ -73,7 +73,9 @@ class DamageCheck:
         self._since = {key: self._since.get(key, now) for key in keys}
         for one in found + self._missing if listed else found:
             if now >= max(self._since[link.number, one] + GRACE, self._replaced + AGAIN):
-                self._replaced, self._missing, self._next_listing = now, [], now + GRACE
+                self._replaced = now
+                self._missing = []
+                self._next_listing = now + GRACE
                 return one
         return None
 
@@ -83,8 +85,10 @@ class DamageCheck:
         for version in {one.version for one in vips}:
             request = routes_through(link.number, version)
             routes.update(await self._exchange.listing(request, partial(_read, link.number)))
-        present, not_receiving = self._table.addresses, self._table.not_receiving
-        missing, unrouted = [], dict[Route, Address]()
+        present = self._table.addresses
+        not_receiving = self._table.not_receiving
+        missing = []
+        unrouted = dict[Route, Address]()
         for one in sorted(vips):
             if one in present and present[one].serving and one not in not_receiving:
                 local, *subnet = routes_of(one)

@@ -64,7 +64,8 @@ class MacvlanDeleter:
     def flush(self) -> None:
         """Delete all scheduled macvlans now, in the calling thread."""
         self._timers.clear()
-        names, self._due = [*self._deleting, *self._due], {}
+        names = [*self._deleting, *self._due]
+        self._due = {}
         for name in names:
             _report(self._delete(self._unused(name)), name)
 

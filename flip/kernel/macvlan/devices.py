@@ -139,7 +139,8 @@ class Macvlans:
 
     async def reconcile(self) -> None:
         """Restore the settings of all macvlans and parents; a failure becomes an `obstacle`."""
-        read, refused = cache(sysctl), {}
+        read = cache(sysctl)
+        refused = {}
         used = {one.interface for one in self._added}
         self._checks = {one: check for one, check in self._checks.items() if one.name in used}
         for macvlan, number in list(self._configured.items()):
@@ -247,8 +248,10 @@ class Macvlans:
 
     async def _ensure(self, macvlan: Macvlan, *, extended: bool) -> None:
         """Create or repair a macvlan; `extended` means that it is about to get a new address."""
-        links, name = self._table.links, macvlan.name
-        parent, link = links.get(macvlan.parent), links.get(name)
+        links = self._table.links
+        name = macvlan.name
+        parent = links.get(macvlan.parent)
+        link = links.get(name)
         if parent is None:
             raise AddressError(f"{macvlan}: there is no interface {macvlan.parent}.", errno.ENODEV)
         if link is not None and link.lower is None:
@@ -364,7 +367,8 @@ class SettingsWatch:
     def _plan(self, *, at_once: bool = False) -> None:
         if self._checking:
             return
-        now, count = self._clock.seconds(), len(self._macvlans)
+        now = self._clock.seconds()
+        count = len(self._macvlans)
         wait = 0.0 if at_once else SHARE * (now - self._event) if count else LONGEST
         wait = min(LONGEST, max(wait, self._began + SHORTEST * count - now))
         if count or at_once or self._changed is not None or self._timers.pending(self._begin):

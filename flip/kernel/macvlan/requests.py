@@ -73,16 +73,27 @@ IPV4_SETTINGS = {  # IPV4_DEVCONF_*
 SIGNED = struct.Struct("=i")
 
 # Traffic control: <linux/rtnetlink.h>, <linux/pkt_sched.h> and <linux/pkt_cls.h>.
-NEW_QDISC, NEW_FILTER = 36, 44
+NEW_QDISC = 36
+NEW_FILTER = 44
 CONTROL_HEADER = struct.Struct("=4xiIII")  # interface, handle, parent, priority and protocol
-CLSACT_HANDLE, CLSACT, INGRESS, EGRESS = 0xFFFF0000, 0xFFFFFFF1, 0xFFFFFFF2, 0xFFFFFFF3
-CONTROL_KIND, CONTROL_OPTIONS = 1, 2
-PROGRAM_LENGTH, PROGRAM, PROGRAM_FLAGS, DIRECT_ACTION = 4, 5, 8, 1
+CLSACT_HANDLE = 0xFFFF0000
+CLSACT = 0xFFFFFFF1
+INGRESS = 0xFFFFFFF2
+EGRESS = 0xFFFFFFF3
+CONTROL_KIND = 1
+CONTROL_OPTIONS = 2
+PROGRAM_LENGTH = 4
+PROGRAM = 5
+PROGRAM_FLAGS = 8
+DIRECT_ACTION = 1
 PASS, DROP = 0xFFFFFFFF, 2  # TC_ACT_UNSPEC, which continues with other filters, and TC_ACT_SHOT
 
 NEXT_HEADER, PAYLOAD = 14 + 6, 14 + 40  # offsets in an Ethernet frame with an IPv6 packet
 HOP_BY_HOP, MLD = 0, PAYLOAD + 8  # an MLD message follows a router alert option
-ROUTER_ADVERTISEMENT, MLD_DONE, MLD_REPORT, TO_INCLUDE = 134, 132, 143, 3
+ROUTER_ADVERTISEMENT = 134
+MLD_DONE = 132
+MLD_REPORT = 143
+TO_INCLUDE = 3
 
 # A router advertisement would give the macvlan an address and routes, and the host's own traffic
 # would then leave from the virtual MAC.

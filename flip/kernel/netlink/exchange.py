@@ -225,7 +225,8 @@ class KernelRequests:
         self._wake()
 
     def _wake(self) -> None:
-        ended, task = self._ended, self._task
+        ended = self._ended
+        task = self._task
         if ended and task and task.over:
             self._ended = None
             ended.callback(None)

@@ -8,12 +8,22 @@ from collections.abc import Mapping
 
 from flip.kernel.netlink.rtnetlink import DUMP, NUMBER, Message, Request, attribute, attributes
 
-NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
-NEW_RULE, DELETE_RULE, GET_RULE = 32, 33, 34
+NEW_ROUTE = 24
+DELETE_ROUTE = 25
+GET_ROUTE = 26
+NEW_RULE = 32
+DELETE_RULE = 33
+GET_RULE = 34
 # Family, destination and source prefix lengths, TOS, table, protocol, scope, type, flags.
 ROUTE_HEADER = struct.Struct("=BBBBBBBBI")
 # Attributes; destination, table and priority have the same number in routes and rules.
-DESTINATION, INTERFACE, GATEWAY, METRIC, SOURCE, TABLE, EXPIRES = 1, 4, 5, 6, 7, 15, 23
+DESTINATION = 1
+INTERFACE = 4
+GATEWAY = 5
+METRIC = 6
+SOURCE = 7
+TABLE = 15
+EXPIRES = 23
 ORIGIN = 21  # FRA_PROTOCOL, of a rule
 KERNEL = 2  # the protocol of the routes that come and go with an address or an interface
 UNICAST, LOCAL, BLACKHOLE = 1, 2, 6  # route types

@@ -17,12 +17,19 @@ from typing import NamedTuple
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.interface import LONGEST_LABEL, PROTOCOL, Address, is_macvlan, label_fits
 
-NEW_LINK, DELETE_LINK, GET_LINK, SET_LINK = 16, 17, 18, 19
-NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
+NEW_LINK = 16
+DELETE_LINK = 17
+GET_LINK = 18
+SET_LINK = 19
+NEW_ADDRESS = 20
+DELETE_ADDRESS = 21
+GET_ADDRESS = 22
 NEW_SETTINGS, DELETE_SETTINGS, SETTINGS_OF = 80, 81, 1  # RTM_*NETCONF, NETCONFA_IFINDEX
 
 # Multicast groups.
-LINKS, IPV4_ADDRESSES, IPV6_ADDRESSES = 0x1, 0x10, 0x100
+LINKS = 0x1
+IPV4_ADDRESSES = 0x10
+IPV6_ADDRESSES = 0x100
 
 ADDRESS_HEADER = struct.Struct("=BBBBI")  # family, prefix length, flags, scope, interface
 LINK_HEADER = struct.Struct("=BxHiII")  # family, hardware type, interface, flags, change mask
@@ -30,19 +37,36 @@ CACHE = struct.Struct("=IIII")  # preferred and valid lifetimes, created, change
 NUMBER = struct.Struct("=I")
 
 # Attributes of an address.
-PREFIX_ADDRESS, LOCAL_ADDRESS, LABEL, CACHE_INFO, FLAGS, ORIGIN = 1, 2, 3, 6, 8, 11
+PREFIX_ADDRESS = 1
+LOCAL_ADDRESS = 2
+LABEL = 3
+CACHE_INFO = 6
+FLAGS = 8
+ORIGIN = 11
 METRIC, LAST_RESORT = 9, 65535  # IFA_RT_PRIORITY, and its value for a macvlan's prefix routes
 # Flags of an address.
-NO_DUPLICATE_DETECTION, DETECTION_FAILED, TENTATIVE, OPTIMISTIC = 0x02, 0x08, 0x40, 0x04
-SECONDARY, DEPRECATED, PERMANENT, NO_PREFIX_ROUTE = 0x01, 0x20, 0x80, 0x200
+NO_DUPLICATE_DETECTION = 0x02
+DETECTION_FAILED = 0x08
+TENTATIVE = 0x40
+OPTIMISTIC = 0x04
+SECONDARY = 0x01
+DEPRECATED = 0x20
+PERMANENT = 0x80
+NO_PREFIX_ROUTE = 0x200
 FOR_EVER = 0xFFFFFFFF  # the infinite lifetime
 LONGEST_LIFETIME = FOR_EVER - 1  # seconds
 UNIVERSE, HOST = 0, 254  # scopes
 TEMPORARY_LIFETIME = 2  # seconds
 
 # Attributes of an interface, including nested ones.
-HARDWARE_ADDRESS, HARDWARE_BROADCAST, NAME, LOWER, PER_FAMILY = 1, 2, 3, 5, 26
-MTU, MASTER, ALTERNATIVE_NAME = 4, 10, 53
+HARDWARE_ADDRESS = 1
+HARDWARE_BROADCAST = 2
+NAME = 3
+LOWER = 5
+PER_FAMILY = 26
+MTU = 4
+MASTER = 10
+ALTERNATIVE_NAME = 53
 LINK_INFO, KIND, MASTER_KIND = 18, 1, 4  # IFLA_LINKINFO, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND
 KIND_DATA, MASTER_DATA = 2, 5  # IFLA_INFO_DATA, IFLA_INFO_SLAVE_DATA
 MODE, SOURCE_MODE = 1, 16  # IFLA_MACVLAN_MODE, MACVLAN_MODE_SOURCE
@@ -51,7 +75,10 @@ DETAIL, NO_STATISTICS = 29, 0x8  # IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS
 CONFIGURATION = 1  # IFLA_INET_CONF
 PROMOTE_SECONDARIES = 20  # IPV4_DEVCONF_PROMOTE_SECONDARIES
 # Flags of an interface.
-UP, LOOPBACK, RUNNING, NO_ARP = 0x1, 0x8, 0x40, 0x80
+UP = 0x1
+LOOPBACK = 0x8
+RUNNING = 0x40
+NO_ARP = 0x80
 
 FAMILIES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}  # address lengths in bytes
 HEADER = struct.Struct("=IHHII")  # length, kind, flags, sequence, port
@@ -61,9 +88,15 @@ ERROR, DONE = 2, 3  # message types common to all netlink families
 REPEATED = 0xFFFFFFFF  # the sequence number of pre-packed, unacknowledged requests
 LARGEST_ERROR = 4095  # MAX_ERRNO: larger values are not error numbers
 # Flags of a request.
-REQUEST, ACK, ROOT, MATCH = 0x1, 0x4, 0x100, 0x200
+REQUEST = 0x1
+ACK = 0x4
+ROOT = 0x100
+MATCH = 0x200
 DUMP = ROOT | MATCH
-REPLACE, EXCLUSIVE, CREATE, APPEND = 0x100, 0x200, 0x400, 0x800
+REPLACE = 0x100
+EXCLUSIVE = 0x200
+CREATE = 0x400
+APPEND = 0x800
 # Flags of a reply.
 DUMP_INTERRUPTED = 0x10  # the data changed during the dump
 CAPPED, TEXTS = 0x100, 0x200  # on ERROR: the request's payload is omitted; attributes follow
@@ -141,7 +174,8 @@ def new_address(
             f"{address}: invalid lifetime of {valid} s; it must be 1 to {LONGEST_LIFETIME}.",
             errno.EINVAL,
         )
-    preferred, flags = lifetime, NO_PREFIX_ROUTE if anchor else 0
+    preferred = lifetime
+    flags = NO_PREFIX_ROUTE if anchor else 0
     if address.version == 6:
         flags = NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE  # see `addressing.subnet_routes`
         if address.prefix == 128 and not source:
@@ -271,7 +305,8 @@ def read_link(payload: memoryview) -> LinkMessage | None:
     broadcast = bytes(found[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in found else None
     promotes = _promotes(found.get(PER_FAMILY))
     kinds = attributes(found[LINK_INFO]) if LINK_INFO in found else {}
-    master, macvlan = kinds.get(MASTER_KIND), KIND in kinds and text(kinds[KIND]) == "macvlan"
+    master = kinds.get(MASTER_KIND)
+    macvlan = KIND in kinds and text(kinds[KIND]) == "macvlan"
     lower = unpack(NUMBER, found[LOWER])[0] if macvlan and LOWER in found else None
     port = text(master) if master and text(master) != "vrf" else None  # a VRF does not take frames
     data = attributes(kinds[KIND_DATA]) if macvlan and KIND_DATA in kinds else {}
@@ -342,7 +377,8 @@ def _described(
 
 
 def _ends(address: Address, anchor: str | None) -> bytes:
-    own, peer = pack(address.ip), pack(anchor or address.ip)
+    own = pack(address.ip)
+    peer = pack(anchor or address.ip)
     return attribute(LOCAL_ADDRESS, own) + attribute(PREFIX_ADDRESS, peer)
 
 
@@ -429,7 +465,8 @@ def split(received: memoryview) -> Iterator[Message]:
 
     :raises MalformedMessage: a message is truncated; the preceding ones were yielded.
     """
-    start, end = 0, len(received)
+    start = 0
+    end = len(received)
     while start < end:
         if end - start < HEADER.size:
             raise MalformedMessage(f"truncated header of {end - start} bytes")
@@ -446,7 +483,8 @@ def attributes(payload: memoryview) -> dict[int, memoryview]:
     :raises MalformedMessage: an attribute is truncated.
     """
     found = {}
-    start, end = 0, len(payload)
+    start = 0
+    end = len(payload)
     while start < end:
         if end - start < ATTRIBUTE.size:
             raise MalformedMessage(f"truncated attribute of {end - start} bytes")

@@ -161,7 +161,8 @@ class Upgrade(NodeFault):
             Deferred.fromCoroutine(self._restart(machine))
 
     async def _restart(self, machine: Machine) -> None:
-        node, world = machine.running_node, machine.world
+        node = machine.running_node
+        world = machine.world
         try:
             reason = await node.restart.prepare()
         except CannotRestart:

@@ -175,7 +175,8 @@ class ClaimsPersisted(Invariant):
     def stepped(self, now: float) -> None:
         """Check the machines that changed in this step."""
         if self._dirty:
-            machines, self._dirty = self._dirty, {}
+            machines = self._dirty
+            self._dirty = {}
             for machine in machines.values():
                 if machine.node is not None:
                     known = [one for one in sorted(machine.served) if not _forgotten(machine, one)]

@@ -50,7 +50,8 @@ class Configurations:
 
     def update(self) -> None:
         """Recompute the timings after a machine has switched configuration."""
-        world, machines = self._world, self._world.machines
+        world = self._world
+        machines = self._world.machines
         for machine in machines.values():
             periods = self.periods(machine)
             if periods[-1].config is not machine.config:

@@ -46,7 +46,8 @@ class Convergence:
 
     def missing(self) -> Iterator[str]:
         """Describe each unmet condition, checking the cheapest first."""
-        machines, base = self._world.machines, self._world.base
+        machines = self._world.machines
+        base = self._world.base
         stopped = [id for id in base.servers if machines[id].node is None]
         digests = {machines[id].beliefs.digest for id in base.servers if id not in stopped}
         if len(digests) > 1:
@@ -73,7 +74,8 @@ class Convergence:
 
     def _placement(self) -> Plan:
         """Return the expected placement, given the eligibility states that nodes advertise."""
-        base, machines = self._world.base, self._world.machines
+        base = self._world.base
+        machines = self._world.machines
         unavailable = []
         for name, system in base.systems.items():
             servers = base.servers_of(name)

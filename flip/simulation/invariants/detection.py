@@ -84,8 +84,10 @@ class FalseDown(Invariant):
             self._check_all()
 
     def _check_all(self) -> None:
-        world, truth = self.world, self.truth
-        bound, lossy = refutation_bound(truth.configs.slowest, truth.round_trip), truth.lossy
+        world = self.world
+        truth = self.truth
+        bound = refutation_bound(truth.configs.slowest, truth.round_trip)
+        lossy = truth.lossy
         self._due = math.inf
         for (by, member), since in self._down.items():
             due = max(since, truth.changed) + bound
@@ -100,7 +102,8 @@ class FalseDown(Invariant):
                 self._due = min(self._due, due)
 
     def _check_unprovoked(self, machine: Machine, member: str) -> None:
-        truth, confirmed = self.truth, machine.beliefs.confirmed_down
+        truth = self.truth
+        confirmed = machine.beliefs.confirmed_down
         calm = self.world.now - max(truth.changed, truth.arrived, truth.restarts.until(member))
         stable = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
         if stable and member not in confirmed and self._must_know(machine.id, member):

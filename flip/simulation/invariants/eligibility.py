@@ -153,7 +153,8 @@ class PauseHonoured(Invariant):
                     self._compare(machine)
 
     def _compare(self, machine: Machine) -> None:
-        parts, before = machine.running_node.parts, self._results.get(machine.id, {})
+        parts = machine.running_node.parts
+        before = self._results.get(machine.id, {})
         results = self._results[machine.id] = {}
         for name in machine.config.me.systems:
             paused = name in machine.check_faults.paused
@@ -187,7 +188,8 @@ class DrainHonoured(Invariant):
             for name in (
                 machine.config.me.systems if machine.drain_acknowledged and machine.running else ()
             ):
-                drained, state = self._expected(machine, name), machine.eligibility_state(name)
+                drained = self._expected(machine, name)
+                state = machine.eligibility_state(name)
                 if drained is not None and (
                     state < EligibilityState.DRAINED
                     if drained
@@ -242,7 +244,8 @@ class NoNeedlessMove(Invariant):
         """Record the states that a node knew when it published each exclusive release."""
         if change.member != machine.id or machine.node is None:
             return
-        before, systems = self._decided.get(machine.id, {}), machine.config.systems
+        before = self._decided.get(machine.id, {})
+        systems = machine.config.systems
         self._decided[machine.id] = {
             (name, datum): before.get((name, datum)) or machine.beliefs.eligibility_states(name)
             for name, phases in (change.claims or {}).items()
@@ -253,7 +256,8 @@ class NoNeedlessMove(Invariant):
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the eligibility states justify a release or an acquisition."""
-        name, point = call.system, (call.system, call.datum)
+        name = call.system
+        point = (call.system, call.datum)
         settings = machine.config.systems.get(name)
         if settings is None or machine.node is None or machine.leaving:
             return

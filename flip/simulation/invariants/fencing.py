@@ -91,7 +91,8 @@ class Fenced(Invariant):
         return waited > NOTICE + CALLS * machine.slowness and not frozen
 
     def _could_renew(self, machine: Machine, lease: float, voters: tuple[str, ...]) -> bool:
-        world, truth = self.world, self.truth
+        world = self.world
+        truth = self.truth
         if self._unplanned or truth.lossy or world.now - self._disturbed <= 2 * lease:
             return False
         if not machine.running or any(guard.frozen for guard in machine.guards.values()):

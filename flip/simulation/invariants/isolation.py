@@ -69,7 +69,8 @@ class Isolated(Invariant):
 
     def _check(self, machine: Machine, alone: float) -> None:
         config = self.truth.configs.slowest
-        stretch, pace = machine.beliefs.probe_multiplier, 1 / (1 + machine.drift)
+        stretch = machine.beliefs.probe_multiplier
+        pace = 1 / (1 + machine.drift)
         if alone >= SLACK:  # detection takes longer if local health worsens in the meantime
             stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
             pace = max(pace, self._pace.get(machine.id, pace))

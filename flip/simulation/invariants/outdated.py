@@ -127,7 +127,8 @@ class QuorumSide:
 def _grants(voter: Config, claimant: Config, point: Point) -> bool:
     """Return whether a voter's configuration admits a claimant's request (E9)."""
     name, datum = point
-    wanted, own = claimant.systems[name], voter.systems.get(name)
+    wanted = claimant.systems[name]
+    own = voter.systems.get(name)
     if own is None or voter.id not in own.voters or claimant.id not in voter.servers_of(name):
         return False
     is_open = datum in own.points and datum not in own.fenced
@@ -188,7 +189,8 @@ class OnlyUnchanged(Invariant):
         if call.event != "alive" or machine not in self._newest:
             return
         self._update(machine)
-        point, beliefs = (call.system, call.datum), machine.beliefs
+        point = (call.system, call.datum)
+        beliefs = machine.beliefs
         if machine not in self._newest or beliefs.is_held(point) or beliefs.is_retry(point):
             return
         rank, since = self._newest[machine]

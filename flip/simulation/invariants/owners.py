@@ -112,7 +112,8 @@ class Overlaps(Invariant):
         """Update and measure the current overlaps."""
         if self._broken:
             self._broken = False
-            was, self._lossy = self._lossy, self.truth.lossy
+            was = self._lossy
+            self._lossy = self.truth.lossy
             if was and not self._lossy:
                 self._resent_by = now + STRETCH * self.truth.configs.slowest.ping_timeout / TRIES
         if self._changed or self._epoch != self.truth.epoch:
@@ -445,7 +446,8 @@ class LeaseStability(Invariant):
             return
         if not machine.exclusive(call.system):
             return
-        calm, system = self.truth.calm, machine.config.systems[call.system]
+        calm = self.truth.calm
+        system = machine.config.systems[call.system]
         machines = self.world.machines.values()
         involved = (one for one in machines if one is machine or one.id in system.voters)
         quick = all(one.slowness <= WORK for one in involved)

@@ -58,7 +58,9 @@ class _History:
         self.replaced.discard(id)
 
     def replace_owner(self, owner: str | None, now: float) -> None:
-        self.owner, self.since, self.settled = owner, now, False
+        self.owner = owner
+        self.since = now
+        self.settled = False
         self.overlaps.clear()
 
 
@@ -111,7 +113,8 @@ class FollowsPrimary(Invariant):
             if member == history.owner and self.world.now - passed < self._notice_time(
                 history, machine
             ):
-                history.since, history.settled = self.world.now, False
+                history.since = self.world.now
+                history.settled = False
 
     def stepped(self, now: float) -> None:
         """Sample the roles periodically."""
@@ -124,7 +127,8 @@ class FollowsPrimary(Invariant):
         if not systems and not self._histories:
             return
         disks_lost = sum(machine.disks_lost for machine in self.world.machines.values())
-        before, self._histories = self._histories, {}
+        before = self._histories
+        self._histories = {}
         for name, system in systems.items():
             history = before.get(name)
             if history is None or history.settings.role_check != system.role_check:
@@ -137,14 +141,16 @@ class FollowsPrimary(Invariant):
         self._disks_lost = disks_lost
 
     def _servers(self, history: _History) -> Iterator[Machine]:
-        name, check = history.settings.name, history.settings.role_check
+        name = history.settings.name
+        check = history.settings.role_check
         for machine in self.world.machines.values():
             listed = name in machine.config.me.systems and not machine.retired
             if listed and machine.config.systems[name].role_check == check:
                 yield machine
 
     def _follow(self, history: _History) -> None:
-        now, name = self.world.now, history.settings.name
+        now = self.world.now
+        name = history.settings.name
         results = {one.id: role_passes(one, name) for one in self._servers(history)}
         history.passed |= {id: now for id, passes in results.items() if passes is not False}
         passing = {id for id, passes in results.items() if passes}
@@ -244,7 +250,8 @@ class FollowsPrimary(Invariant):
             raise self.violated(f"{machine.id} gives up {name} without an answer or a successor")
 
     def _in_touch(self, id: str, owner: str) -> bool:
-        one, two = self.world[id], self.world[owner]
+        one = self.world[id]
+        two = self.world[owner]
         if id == owner or self.truth.lossy or not (one.running and two.running):
             return False
         able = (each.disk.working and not (each.leaving or each.blind) for each in (one, two))
@@ -258,7 +265,8 @@ class FollowsPrimary(Invariant):
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check an acquisition, or the release by an owner that still passes."""
-        history, id = self._histories.get(call.system), machine.id
+        history = self._histories.get(call.system)
+        id = machine.id
         if history is None or machine.node is None or machine not in self._servers(history):
             return
         self._follow(history)
@@ -275,7 +283,8 @@ class FollowsPrimary(Invariant):
             history.replace_owner(id, self.world.now)
 
     def _check_acquisition(self, history: _History, machine: Machine, datum: str) -> None:
-        id, owner = machine.id, history.owner
+        id = machine.id
+        owner = history.owner
         passed = history.passed.get(id, -math.inf)
         if machine.beliefs.adopted_resources or id in history.passed:
             passed = max(passed, self._resumed.get(id, passed))

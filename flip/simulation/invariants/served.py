@@ -93,7 +93,8 @@ class Served(Invariant):
         """Restart the timers of the systems that a running node's change concerns."""
         if machine.node is None:
             return
-        before, after = self.truth.configs.previous(machine), machine.config
+        before = self.truth.configs.previous(machine)
+        after = machine.config
         same = {name for name, one in after.systems.items() if before.systems.get(name) == one}
         self._since = {
             (point, problem): since
@@ -123,7 +124,8 @@ class Served(Invariant):
     def _check_all(self) -> None:
         now = self.world.now
         machines = [] if self.truth.lossy or now < self.truth.arrived else self._side()
-        before, self._since = self._since, {}
+        before = self._since
+        self._since = {}
         runs: list[object] = [(machine.node, machine.config.digest) for machine in machines]
         if runs != self._runs:
             self._runs = runs
@@ -134,7 +136,8 @@ class Served(Invariant):
             self._sides[frozenset(machine.id for machine in machines)] = now
         side = QuorumSide(machines)
         if side.newest.digest != self._prevailing.digest:
-            self._points, before = _points(side.newest), {}
+            self._points = _points(side.newest)
+            before = {}
         self._prevailing = side.newest
         for name, system in side.newest.systems.items():
             problems = sorted(set(self._problems(side, name)))
@@ -151,7 +154,8 @@ class Served(Invariant):
 
     def _problems(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
         """Yield each unserved, doubly served or misplaced data point, with a description."""
-        machines, points = side.machines, self._points[name]
+        machines = side.machines
+        points = self._points[name]
         for point in points.difference(*(machine.served for machine in machines)):
             excused = self._answered(point, machines) or self._awaits_absent_holder(point, machines)
             excused = excused or any(_is_left_alone(machine, point) for machine in machines)
@@ -247,7 +251,8 @@ class Served(Invariant):
 
     def _side(self) -> Collection[Machine]:
         """Return the machines of the quorum side if they all see every other node as down."""
-        machines, ids = self.world.machines, self.truth.quorum_side()
+        machines = self.world.machines
+        ids = self.truth.quorum_side()
         side = [machines[id] for id in ids]
         others = {*machines, *self.world.base.servers} - set(ids)
         awaits_verdict = any(
@@ -301,7 +306,8 @@ class Served(Invariant):
         )
 
     def _bound(self, system: System, side: Collection[Machine]) -> float:
-        lease, addressing = 0.0, system.addressing
+        lease = 0.0
+        addressing = system.addressing
         if system.exclusive:
             lease = kept(self.truth.former_leases.lease(system))
         elif addressing is not None and addressing.wait_for_lease:

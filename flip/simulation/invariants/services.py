@@ -69,7 +69,8 @@ class ServiceOrder(Invariant):
             return
         if (call.system, call.datum) != point and not _remembers(machine):
             return
-        at, services = unit.stack.index(unit.name), machine.services
+        at = unit.stack.index(unit.name)
+        services = machine.services
         damaged = (machine.id, point) in self._damaged
         if unit.state is UnitState.ACTIVATING:
             missing = [one for one in unit.stack[:at] if not services[one].works]
@@ -174,7 +175,8 @@ class PatientStart(Invariant):
         system = self.truth.configs.system(machine, call.system)
         if system is None or not machine.running or machine.leaving or self.truth.lossy:
             return False
-        beliefs, point = machine.beliefs, (call.system, call.datum)
+        beliefs = machine.beliefs
+        point = (call.system, call.datum)
         if beliefs.must_not_serve(call.system) or beliefs.is_outdated(point):
             return False
         if beliefs.next_owner(point) != machine.id:
@@ -214,7 +216,8 @@ class ServiceRestarted(Invariant):
             self._since[machine, point] = self.world.now
 
     def _verify(self, machine: Machine, point: Point) -> bool:
-        system, now = machine.config.systems.get(point[0]), self.world.now
+        system = machine.config.systems.get(point[0])
+        now = self.world.now
         if system is None or machine.node is None or machine.service_is_whole(point):
             del self._since[machine, point]
             return False

@@ -164,7 +164,8 @@ class GroundTruth(WorldObserver):
         This is `rotation + ping_timeout * stretch`, plus twice the system's `delay` (once to batch
         a node's return, once for the placement), plus one second of scheduling slack.
         """
-        slowest, delay = self.configs.slowest, self.configs.delay
+        slowest = self.configs.slowest
+        delay = self.configs.delay
         return rotation(slowest) + slowest.ping_timeout * self.stretch + 2 * delay + 1.0
 
     @property
@@ -264,7 +265,8 @@ class GroundTruth(WorldObserver):
         """
         if not self.isolated(id):
             return 0.0
-        reached, missing = self.ids(self._reached[id]), self._missing(id)
+        reached = self.ids(self._reached[id])
+        missing = self._missing(id)
         waits = self.restarts.waits(self.world.machines[id])
         ends = sorted(end for peer, end in waits.items() if peer not in reached)
         excused = ends[-missing] if len(ends) >= missing else 0.0
@@ -273,7 +275,8 @@ class GroundTruth(WorldObserver):
     def _evaluate(self) -> None:
         self._evaluated = self.epoch
         for id in self.world.machines:
-            reached, needed = self.reached(id), self.world.needed(id)
+            reached = self.reached(id)
+            needed = self.world.needed(id)
             if (self._reached.get(id), self._needed.get(id)) != (reached, needed):
                 self._reached[id], self._needed[id] = reached, needed
                 self._since[id] = self.world.now
@@ -315,7 +318,8 @@ class GracePeriods:
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
         """Record the start or the end of a grace period."""
-        record, before = change.record, change.record_before
+        record = change.record
+        before = change.record_before
         if record is None or not (_announces(record) or _announces(before)):
             return
         if change.member == machine.id:
@@ -324,7 +328,8 @@ class GracePeriods:
             elif not _announces(before):
                 self._deadlines[machine] = machine.clock.seconds() + RESTART_GRACE
             return
-        waits, now = self._waits.setdefault(machine, {}), self._world.now
+        waits = self._waits.setdefault(machine, {})
+        now = self._world.now
         if not _announces(record) or change.state is not State.ALIVE:
             waits[change.member] = min(waits.get(change.member, -math.inf), now)
         elif before is None or before.stamp != record.stamp:

@@ -50,7 +50,8 @@ def draw(recording: Recording, answers: Answers) -> str:
 
 
 def _draw_title(plot: Plot, scene: Scene) -> float:
-    config, answers = scene.recording.config, scene.answers
+    config = scene.recording.config
+    answers = scene.answers
     faults = ", ".join(mark.text for mark in scene.recording.faults if mark.began)
     room = plot.right - 16
     title = fitted(faults or "no faults", room, 21)  # bold, and some systems' letters are wide
@@ -168,7 +169,8 @@ def _draw_entries(
     for text, fill in entries:
         width = SWATCH + 5 + width_of(text, SIZE) + 16
         if x + width > right:
-            x, y = left, y + LINE
+            x = left
+            y = y + LINE
         canvas.rect(x, y + 2, SWATCH, 10, fill=fill, stroke="#aaaaaa", stroke_width=0.6)
         canvas.text(x + SWATCH + 5, y + 11, text, SIZE, fill=INK)
         x += width

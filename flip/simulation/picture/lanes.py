@@ -41,7 +41,8 @@ SHORTEST = 60.0  # minimum bar width for a truncated name, in pixels
 
 def draw_lanes(plot: Plot, scene: Scene, y: float) -> float:
     """Draw all lanes from `y` downwards, and return the y position below the last one."""
-    lanes, others = scene.lanes, list[Lane]()
+    lanes = scene.lanes
+    others = list[Lane]()
     if len(lanes) > MOST_LANES:
         named = {name for fault in scene.faults for name in fault.named}
         lanes = [lane for lane in lanes if lane.is_eventful or lane.id in named][:MOST_LANES]

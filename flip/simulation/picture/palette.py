@@ -46,7 +46,8 @@ def on(fill: str) -> str:
 
 def textures(canvas: Canvas) -> None:
     """Define the fill patterns of lanes and rows on a canvas."""
-    up, down = "M-2,10 L10,-2", "M-2,-2 L10,10"
+    up = "M-2,10 L10,-2"
+    down = "M-2,-2 L10,10"
     canvas.pattern("stopped", 8, "#cfcfcf", (up, "#8f8f8f"), (down, "#8f8f8f"))
     canvas.pattern("frozen", 6, "#dcecf8", ("M3,0 V6", "#8bb8d8"))
     canvas.pattern("cut", 8, "#fff6e0", ("M-2,10 L10,-2 M-2,2 L2,-2 M6,10 L10,6", "#e8c46a"))

@@ -108,7 +108,8 @@ def _counts(intervals: Iterable[Interval], end: float) -> Iterator[tuple[Interva
     for interval in intervals:
         edges[interval.begin] = edges.get(interval.begin, 0) + 1
         edges[interval.end] = edges.get(interval.end, 0) - 1
-    times, count = sorted(edges), 0
+    times = sorted(edges)
+    count = 0
     for at, until in pairwise(times):
         count += edges[at]
         yield Interval(at, until), count

@@ -28,7 +28,8 @@ def draw_points(plot: Plot, scene: Scene, y: float) -> float:
     affected = [point for point in data if _is_affected(point)]
     quiet = [point for point in data if not _is_affected(point)]
     if len(data) <= MOST_ROWS:
-        affected, quiet = data, []
+        affected = data
+        quiet = []
     if len(affected) > MOST_ROWS:
         plot.heading(y + 8, "Number of affected data points")
         return _draw_counts(plot, data, y + 14)
@@ -56,7 +57,8 @@ def _is_affected(point: Ownership) -> bool:
 
 
 def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
-    canvas, name = plot.canvas, scene.name((point.system, point.datum))
+    canvas = plot.canvas
+    name = scene.name((point.system, point.datum))
     fill = colour(scene.points[point.system, point.datum])
     plot.name(y + 12, name)
     canvas.rect(plot.left, y + 2, plot.right - plot.left, BAR, fill="#ffffff", stroke="#dddddd")
@@ -140,7 +142,8 @@ def _label_before(
     plot: Plot, gap: Interval, text: str, y: float, owned: Interval, owner: str
 ) -> bool:
     """Label a narrow gap on its left, after the owner's name; return whether the label fits."""
-    end, begin = plot.x(gap.begin) - 5, plot.x(owned.begin) + width_of(owner, 10) + 12
+    end = plot.x(gap.begin) - 5
+    begin = plot.x(owned.begin) + width_of(owner, 10) + 12
     if end - width_of(text, 10, bold=True) <= begin:
         return False
     _write(plot, end, text, y, "end", PROBLEM_TEXT, "#ffffff")

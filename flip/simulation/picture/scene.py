@@ -117,7 +117,8 @@ class Scene:
 
     def _states(self, id: str) -> Iterator[tuple[Interval, str]]:
         combined: Series[str] = Series("stopped")
-        process, sound = self.recording.process_states[id], self.recording.sound
+        process = self.recording.process_states[id]
+        sound = self.recording.sound
         # No node counts as isolated until a quorum has first formed.
         began = next((at for at, ids in sound.changes if ids), self.end)
         for at in sorted({at for at, _ in process.changes} | {at for at, _ in sound.changes}):

@@ -90,7 +90,8 @@ class _Replay:
             seen.pop(id, None)
 
     def _set_sound(self, at: float, sound: frozenset[str]) -> None:
-        before, self._sound = self._sound, sound
+        before = self._sound
+        self._sound = sound
         for id in sorted(before - sound):
             self._returning.pop(id, None)
             if sound:  # otherwise no sound node is left to detect the failure

@@ -45,7 +45,8 @@ class Ownerships:
         }
 
     def _ownership(self, name: str, datum: str) -> Ownership:
-        point, end = (name, datum), self._end
+        point = (name, datum)
+        end = self._end
         answer = Ownership(name, datum)
         configured = self._configured(point)
         answer.added, answer.removed = configured[0].begin, configured[-1].end < end
@@ -58,7 +59,8 @@ class Ownerships:
         if live:
             answer.placed = live[0].begin
             since = Interval(answer.placed, end)
-            gaps, unanswered = without(since, live), without(since, self._answered(point))
+            gaps = without(since, live)
+            unanswered = without(since, self._answered(point))
             nowhere = without(
                 since,
                 (
@@ -110,7 +112,8 @@ class Ownerships:
         events = iter([*self._changes(point)])
         at, now = next(events, (self._end, None))
         for end, planned in self._plans(name):
-            first, moves = owner, 0
+            first = owner
+            moves = 0
             while now is not None and at < end:
                 moves += owner is not None and owner != now
                 owner = now
@@ -140,7 +143,8 @@ class Ownerships:
     @lru_cache(maxsize=64)  # noqa: B019 - needed only while the results are computed
     def _plans(self, name: str) -> list[tuple[float, Planned]]:
         """Return a system's expected placements in order, each with its end time."""
-        able, configs = self._recording.able[name], self._recording.configs
+        able = self._recording.able[name]
+        configs = self._recording.configs
         times = sorted({at for at, _ in (*able.changes, *configs.changes)})
         return [
             (end, self._planned(name, able.at(begin), configs.at(begin)))

@@ -379,7 +379,8 @@ class Recording(WorldObserver):
         self._update_live(machine, point)
 
     def _update_live(self, machine: Machine, point: Point) -> None:
-        key, is_there = (machine.id, point), point in machine.served and machine.whole(point)
+        key = (machine.id, point)
+        is_there = point in machine.served and machine.whole(point)
         self._set(self.live, machine, point, is_there and key in self._confirmed_live)
         # The kernel responds on an address as soon as it is added.
         is_activated = key in self._activated or point[0] not in self._by_hooks

@@ -82,7 +82,8 @@ def common(one: Iterable[Interval], two: Iterable[Interval]) -> list[Interval]:
     others = union(two)
     for first in union(one):
         for second in others:
-            begin, end = max(first.begin, second.begin), min(first.end, second.end)
+            begin = max(first.begin, second.begin)
+            end = min(first.end, second.end)
             if begin < end:
                 found.append(Interval(begin, end))
     return found
@@ -90,7 +91,8 @@ def common(one: Iterable[Interval], two: Iterable[Interval]) -> list[Interval]:
 
 def without(whole: Interval, parts: Iterable[Interval]) -> list[Interval]:
     """Return the intervals of `whole` that `parts` do not cover."""
-    left, begin = [], whole.begin
+    left = []
+    begin = whole.begin
     for part in union(parts):
         if part.begin > begin:
             left.append(Interval(begin, min(part.begin, whole.end)))

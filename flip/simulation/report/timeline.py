@@ -48,7 +48,8 @@ class Line(NamedTuple):
     @property
     def when(self) -> str:
         """The time or time range, in seconds with two decimals."""
-        begin, end = f"{self.begin:.2f}", f"{self.end:.2f}"
+        begin = f"{self.begin:.2f}"
+        end = f"{self.end:.2f}"
         return f"{begin} s" if begin == end else f"{begin}-{end} s"
 
     def as_json(self) -> dict[str, Any]:

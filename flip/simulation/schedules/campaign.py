@@ -62,7 +62,8 @@ class Tally:
 
     def recovery(self, share: float) -> int:
         """Return the seconds within which this fraction of the schedules recovered."""
-        total, wanted = 0, share * sum(self.recoveries.values())
+        total = 0
+        wanted = share * sum(self.recoveries.values())
         for seconds in sorted(self.recoveries):
             total += self.recoveries[seconds]
             if total >= wanted:
@@ -137,7 +138,8 @@ def campaign(
     """
     end = progress.first + count
     chunks = [range(at, min(at + CHUNK, end)) for at in range(progress.next, end, CHUNK)]
-    began, before = time.monotonic(), progress.seconds
+    began = time.monotonic()
+    before = progress.seconds
     for chunk, tally in zip(chunks, _results(chunks, workers, generator), strict=True):
         progress.next = chunk.stop
         progress.tally += tally

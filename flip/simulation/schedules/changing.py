@@ -52,7 +52,8 @@ def changing(
         faults = faults[: rng.randint(0, 2)]
     moments = sorted(round(rng.uniform(0.5, schedule.duration), 2) for _ in range(MOST))
     files: dict[str, Settings] = {}
-    description, config = copy.deepcopy(dict(schedule.config)), configured(schedule.config)
+    description = copy.deepcopy(dict(schedule.config))
+    config = configured(schedule.config)
     for at in moments[: rng.randint(1, MOST)]:
         changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
         if services and rng.random() < 0.5:
@@ -88,7 +89,8 @@ def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
     """Force a minority to continue alone, and sometimes the other half afterwards."""
     first = copy.deepcopy(dict(schedule.config))
     ids = rng.sample([*first["servers"]], len(first["servers"]))
-    left, lost = ",".join(ids[: len(ids) // 2]), ",".join(ids[len(ids) // 2 :])
+    left = ",".join(ids[: len(ids) // 2])
+    lost = ",".join(ids[len(ids) // 2 :])
     versions = {}
     for number in range(3):
         first = copy.deepcopy(first)
@@ -133,7 +135,8 @@ def random_change(
 ) -> tuple[str, Settings, Config] | None:
     """Return a random change's name, JSON and `Config`, or None if no allowed one was found."""
     for _ in range(TRIES):
-        changed, what = copy.deepcopy(description), rng.choice(list(changes))
+        changed = copy.deepcopy(description)
+        what = rng.choice(list(changes))
         changes[what](rng, changed)
         if changed == description:
             continue
@@ -240,7 +243,8 @@ def _check(rng: random.Random, description: Settings) -> None:
     elif "check" in system and rng.random() < 0.5:
         del system["check"]
     else:
-        interval, timeout = rng.choice((300, 1000)), rng.choice((200, 500))
+        interval = rng.choice((300, 1000))
+        timeout = rng.choice((200, 500))
         system["check"] = {"tcp": "127.0.0.1:5432", "interval": interval, "timeout": timeout}
 
 
@@ -252,7 +256,8 @@ def _failback(rng: random.Random, description: Settings) -> None:
 
 def _other(rng: random.Random, description: Settings) -> None:
     """Add the second system, or remove it if it exists."""
-    systems, servers = description["cluster"]["system"], description["servers"].values()
+    systems = description["cluster"]["system"]
+    servers = description["servers"].values()
     if systems.pop(OTHER, None) is not None:
         for server in servers:
             if OTHER in server.get("systems", ()):

@@ -37,7 +37,8 @@ def claim_race(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[
     for _ in range(rng.randint(2, 6)):
         at = min(at + rng.choice((0.0, *PAUSES)) * rng.uniform(0.5, 1.5), BEGIN + MOMENTS)
         until = at + rng.choice((*PAUSES, REST)) * rng.uniform(0.5, 1.5)
-        kind, one = rng.choice(kinds), rng.choice(holders)
+        kind = rng.choice(kinds)
+        one = rng.choice(holders)
         what = f"{one}/s" if kind in ("drain", "fail-check") else one
         faults.append(f"{kind} {what}@{at:.3f}-{min(until, end):.3f}")
     return end, faults

@@ -45,7 +45,8 @@ def cluster(
     count, arbiters, data = rng.choice(sizes) if servers is None else (servers, 0, servers)
     pair = servers is None and not exclusive and rng.random() < PAIRS
     if pair:
-        count, arbiters = 2, 0
+        count = 2
+        arbiters = 0
     described: Settings = {}
     for number in range(count):
         server: Settings = {"ip": f"10.0.0.{number + 1}", "port": 2200}

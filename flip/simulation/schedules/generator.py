@@ -97,7 +97,8 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
 
 def _with_service(seed: int, servers: int | None) -> Schedule:
     """Return a schedule with a service, and perhaps a fence, a role check or changes."""
-    rng, exclusive = random.Random(seed), bool(seed % 2)
+    rng = random.Random(seed)
+    exclusive = bool(seed % 2)
     addresses = rng.random() < 0.6
     config = cluster(rng, exclusive=exclusive, servers=servers, addresses=addresses, sizes=SMALL)
     add_service(rng, config)
@@ -158,7 +159,8 @@ def _with_hung_disks(seed: int, servers: int | None) -> Schedule:
 
 def _delayed(schedule: Schedule, seconds: float) -> Schedule:
     def later(fault: Fault) -> str:
-        begin, end = fault.span.begin, fault.span.end
+        begin = fault.span.begin
+        end = fault.span.end
         span = Span(round(begin + seconds, 3), end and round(end + seconds, 3))
         return str(replace(fault, span=span))
 
@@ -214,18 +216,22 @@ def _generate(seed: int, servers: int | None) -> Schedule:
     lease = settings.get("config", {}).get("kernel_lease")
     if lease is not None and rng.random() < ORPHANS:
         end, orphaning = orphaned(rng, config, lease / 1000)
-        duration, faults = max(duration, end), [*faults[:3], orphaning]
+        duration = max(duration, end)
+        faults = [*faults[:3], orphaning]
     if not exclusive and rng.random() < STOPS and _Draw.fail_hook in _kinds(config):
         end, stopping = stuck(rng, config)
-        duration, faults = max(duration, end), [*faults[:2], *stopping]
+        duration = max(duration, end)
+        faults = [*faults[:2], *stopping]
     if settings.get("on_isolation") == "release" and rng.random() < ISOLATIONS:
         end, cut = alone(rng, config)
-        duration, faults = max(duration, end), [*faults[:2], cut]
+        duration = max(duration, end)
+        faults = [*faults[:2], cut]
     if exclusive:
         faults += draw.siege()
     if rng.random() < BLACKOUTS:
         end, outage = blackout(rng, config)
-        duration, faults = max(duration, end), [*faults[:2], *outage]
+        duration = max(duration, end)
+        faults = [*faults[:2], *outage]
     if not exclusive and rng.random() < CLAIM_RACES:
         duration, faults = claim_race(rng, config)
     return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
@@ -262,7 +268,8 @@ class _Draw:
         These are a rival that always claims everything, a partition between it and another node, a
         voter restart, and `down` hooks and clock drift at their allowed limits.
         """
-        rng, whole = self._rng, f"0.5-{self._duration}"
+        rng = self._rng
+        whole = f"0.5-{self._duration}"
         faults = []
         if rng.random() < 0.6:
             there, here = rng.sample(self._holders, 2)

@@ -117,7 +117,8 @@ def _ageing(
     """Delay the responses to an owner with a long timeout, to test how it dates its grants."""
     last = begin + rng.uniform(1.0, 2.0) * lease
     end = round(last + kept(lease) + 1.5, 2)
-    late, rest = f"{begin + 1:.2f}-{last + LAST_ANSWERS:.2f}", f"{last:.2f}-{end}"
+    late = f"{begin + 1:.2f}-{last + LAST_ANSWERS:.2f}"
+    rest = f"{last:.2f}-{end}"
     return end, [
         f"mistrust {rival}@{begin:.2f}-{end}",
         f"latency {rng.choice(LATE)}ms@{late}",
@@ -140,7 +141,8 @@ def _stopped_renewals(
     # The rival's own grant to the owner is either still binding or has just expired.
     last = begin + rng.choice((0.3, 1.2 * kept(lease))) * rng.uniform(0.8, 1.2)
     end = round(last + kept(lease) + 1.5, 2)
-    whole, rest = f"{begin:.2f}-{end}", f"{last:.2f}-{end}"
+    whole = f"{begin:.2f}-{end}"
+    rest = f"{last:.2f}-{end}"
     faults = [f"mistrust {rival}@{whole}", f"cut {owner}/{rival}@{whole}"]
     provided = "provider" in settings  # 5 % drift matters there only for the kernel's delay
     long = lease >= LONG_LEASE or (provided and rng.random() < 0.7)

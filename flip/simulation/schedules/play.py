@@ -80,7 +80,8 @@ def play(
     :raises BadFault: the schedule contains a fault that cannot be parsed.
     """
     world = schedule.world()
-    invariants, stops = Invariants(world), StopLimit(world)
+    invariants = Invariants(world)
+    stops = StopLimit(world)
     failures: list[Failure] = []
     with collecting_failures(failures):
         try:

@@ -53,7 +53,8 @@ def role_faults(
     for at in starts if len(holders) > 1 else ():
         new = rng.choice([id for id in holders if id != primary])
         lasts = rng.choice([rng.uniform(0.1, 3), rng.uniform(3, 15), rng.uniform(1, 2) * OVERLAP])
-        begin, end = f"{at:.2f}", f"{min(at + lasts, duration - 0.01):.2f}"
+        begin = f"{at:.2f}"
+        end = f"{min(at + lasts, duration - 0.01):.2f}"
         kind = rng.choice(["overlap", "gap", "second", "reboot", "freeze", "leave", "cut"])
         if kind == "overlap":
             faults += [f"promote {new}/{system}@{begin}", f"demote {primary}/{system}@{end}"]

@@ -78,7 +78,8 @@ def service_faults(
     kinds += ["crash-unit"] * 3 * bool(system.units or verifies) + ["hang-unit"] * 2 * bool(
         verifies
     )
-    times, faults = [*moments, rng.uniform(0, duration)], list[str]()
+    times = [*moments, rng.uniform(0, duration)]
+    faults = list[str]()
     for kind in rng.choices(kinds, k=rng.randint(1, 4)) if kinds else ():
         at = rng.choice(times) + rng.uniform(-1, 1)
         at = round(min(max(at, 0.001), duration - 0.01), 3)
@@ -101,8 +102,10 @@ def fence_faults(rng: random.Random, config: Mapping[str, Any], duration: float)
     """Return faults of one node that only the watchdog device covers, or that must not reset it."""
     system = configured(config).systems["s"]
     holders = [id for id, server in config["servers"].items() if "systems" in server]
-    id, at = rng.choice((holders[0], *holders)), round(rng.uniform(0.5, duration / 2), 3)
-    lasting, soon = f"{at}-{duration}", f"{at}-{round(rng.uniform(at + 0.1, duration), 3)}"
+    id = rng.choice((holders[0], *holders))
+    at = round(rng.uniform(0.5, duration / 2), 3)
+    lasting = f"{at}-{duration}"
+    soon = f"{at}-{round(rng.uniform(at + 0.1, duration), 3)}"
     stuck = f"fail-stop {id}@{lasting}" if system.units else f"hang-hook {id}/down@{lasting}"
     slow = f"slow-stop {id}:{SLOW[-1]:g}s@{soon}" if system.units else stuck
     return rng.choice(

@@ -56,7 +56,8 @@ def shrink(
                 if left < 0:
                     return current
                 if _fails(fails, candidate):
-                    current, progress = candidate, True
+                    current = candidate
+                    progress = True
                     break
             if progress:
                 break
@@ -99,7 +100,8 @@ def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
     """Yield schedules with a rounded time, then schedules with a shorter duration."""
     for number, fault in enumerate(schedule.faults):
         cut = max(fault.rfind("@"), fault.rfind(" ")) + 1
-        head, times = fault[:cut], fault[cut:].split("-")
+        head = fault[:cut]
+        times = fault[cut:].split("-")
         for digits in DIGITS:
             for place, time in enumerate(times):
                 rounded = f"{float(time):.{digits}f}"
