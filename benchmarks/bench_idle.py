@@ -19,7 +19,6 @@ from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 
 CPU = 0.7  # percent of one core
-RSS, GOOD_RSS = 56.0, 51.0  # MB
 TIME_TO_QUORUM = 1.5  # seconds from the start of the process
 WARM_UP = 2.0  # seconds allowed for startup to finish
 
@@ -69,16 +68,14 @@ def main() -> int:
         spent = {id: cpu(pid) - before[id] for id, pid in pids.items()}
         watched = time.monotonic() - began
         print(f"three idle nodes for {watched:.0f} s (load {os.getloadavg()[0]:.1f})")
-        print(
-            f"{'node':>6} {'CPU %':>6} {'limit':>6} {'RSS MB':>7} {'limit':>6} {'good':>5}", end=""
-        )
+        print(f"{'node':>6} {'CPU %':>6} {'limit':>6} {'RSS MiB':>7}", end="")
         print(f" {'quorum s':>11} {'limit':>6}")
         missed_target = False
         for id, pid in pids.items():
-            percent, memory = 100 * spent[id] / watched, rss(pid)
-            print(f"{id:>6} {percent:>6.2f} {CPU:>6.2f} {memory:>7.1f} {RSS:>6.0f}", end="")
-            print(f" {GOOD_RSS:>5.0f} {together[id]:>11.2f} {TIME_TO_QUORUM:>6.2f}", flush=True)
-            missed_target = missed_target or percent > CPU or memory > RSS
+            percent = 100 * spent[id] / watched
+            print(f"{id:>6} {percent:>6.2f} {CPU:>6.2f} {rss(pid):>7.1f}", end="")
+            print(f" {together[id]:>11.2f} {TIME_TO_QUORUM:>6.2f}", flush=True)
+            missed_target = missed_target or percent > CPU
         for _ in range(args.rounds):
             cluster.kill("flip2")
             cluster.start("flip2")

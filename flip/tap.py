@@ -21,7 +21,6 @@ from flip.process.heap import collector_paused
 from flip.process.output import Output, print_error
 from flip.process.reactor import daemon_reactor
 from flip.process.systemd import SystemdLink
-from flip.process.unloading import unload
 
 SWITCH_INTERVAL = 0.001  # seconds for which a busy thread can block the reactor; Python has 5 ms
 TWISTD_PIDFILE = "twistd.pid"  # twistd's default
@@ -43,12 +42,10 @@ class Options(usage.Options):
     )
 
     def postOptions(self) -> None:
-        """Fill in the defaults that depend on the host, and free what twistd no longer needs."""
+        """Fill in the defaults that depend on the host."""
         if self["config"] is None:
             self["config"] = str(default_file())
         self._choose_pidfile()
-        if "twisted.internet.reactor" not in sys.modules:  # otherwise, an application embeds flip
-            unload()
 
     def _choose_pidfile(self) -> None:
         """Choose a pidfile that lets several nodes run in one directory.

@@ -1,8 +1,10 @@
-"""Twisted's reactor, prepared for a daemon that is idle most of the time."""
+"""Installs Twisted's reactor for a daemon: with a monotonic clock, and without loading TLS.
+
+"Changes to the process" in docs/internals/design.md lists all such changes, with their reasons.
+"""
 
 from __future__ import annotations
 
-import heapq
 import sys
 import time
 from collections.abc import Iterator
@@ -20,8 +22,6 @@ def daemon_reactor(*, shared: bool = False) -> Any:
         from twisted.internet import reactor
 
     use_monotonic_clock(reactor)
-    skip_obsolete_timers(reactor)
-    dispatch_without_log_context(reactor)
     return reactor
 
 
@@ -53,39 +53,8 @@ def use_monotonic_clock(reactor: Any) -> None:
 
 
 def skip_obsolete_timers(reactor: Any) -> None:
-    """Keep the reactor from waking up for timers that were cancelled.
-
-    Twisted leaves a cancelled timer in its heap and sleeps only until that is due. Every answered
-    probe cancels one, and a wake-up with cold caches costs as much as a datagram.
-    """
-    timeout = reactor.timeout
-
-    def until_active_timer() -> Any:
-        timers = reactor._pendingTimedCalls
-        while timers and timers[0].cancelled:
-            heapq.heappop(timers)
-            reactor._cancellations -= 1
-        return timeout()
-
-    if hasattr(reactor, "_pendingTimedCalls") and hasattr(reactor, "_cancellations"):
-        reactor.timeout = until_active_timer
+    """Do nothing. Programs that were written for an earlier release may still call this."""
 
 
 def dispatch_without_log_context(reactor: Any) -> None:
-    """Make the epoll reactor call readers and writers directly.
-
-    Twisted wraps every call in a context for its legacy log, which `twisted.logger` does not read.
-    Exceptions are still logged, and close the descriptor that raised them.
-    """
-    internals = "_poller", "_selectables", "_doReadOrWrite"
-    if type(reactor).__name__ != "EPollReactor" or not all(hasattr(reactor, n) for n in internals):
-        return
-    poller, selectables, dispatch = reactor._poller, reactor._selectables, reactor._doReadOrWrite
-
-    def iterate(timeout: float | None) -> None:
-        for fd, event in poller.poll(timeout, len(selectables)):
-            selectable = selectables.get(fd)
-            if selectable is not None:  # unless an earlier event has removed it
-                dispatch(selectable, fd, event)
-
-    reactor.doIteration = iterate
+    """Do nothing. Programs that were written for an earlier release may still call this."""
