@@ -974,6 +974,7 @@ flip.holdings.grants.steps
 flip.holdings.grants.voter
     Award PendingGrant
 flip.holdings.guard.daemon
+    FIRST_PATIENCE flip.adapters.lease_guard.FIRST_PATIENCE
     Link GuardLink
 flip.holdings.guard.forked
     BREATH THROTTLE_INTERVAL
@@ -1543,6 +1544,7 @@ flip.simulation.checks
     Ailing flip.simulation.machine.FailingSystems
 flip.simulation.daemon
     Daemon flip.adapters.simulated_parts.DaemonOrNode
+    KEY flip.adapters.simulated_parts.KEY
     SimulatedNode.__init__ life=run
 flip.simulation.environment
     Environment.strangers foreign_hosts
@@ -1608,6 +1610,7 @@ flip.simulation.invariants.addresses
     Violation flip.simulation.world.Violation
     Waited WaitForLease
 flip.simulation.invariants.claims
+    AT_ONCE flip.adapters.simulated_parts.AT_ONCE
     Remembered ClaimsPersisted
 flip.simulation.invariants.configurations
     Configurations.patience shortest_timeout
@@ -1712,6 +1715,7 @@ flip.simulation.segment
 flip.simulation.solitude
     Alone BlindView
 flip.simulation.streams
+    Connector.knock flip.adapters.simulated_parts.knock
     Listener flip.simulation.network.Listener
     PATIENCE LONGEST_BACKOFF
 flip.simulation.surroundings

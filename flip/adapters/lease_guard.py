@@ -22,6 +22,8 @@ if TYPE_CHECKING:  # a guard process does not load Twisted
 
     from flip.guard.daemon import Connect, RemoteGuard
 
+FIRST_PATIENCE = 2.0  # seconds; has no effect, because the start of a guard has no time limit
+
 
 class Press(enum.IntEnum):
     """How far the termination of a hook has gone."""

@@ -51,6 +51,14 @@ Configure = Callable[[Mapping[str, Any]], Config]
 
 CAN_HAPPEN, CANNOT_HAPPEN = True, False  # whether a fault exists outside tests of the invariants
 
+# These have no effect.
+KEY = b"k" * 32  # each simulated node derives its keys from its configuration
+AT_ONCE = 0.05  # seconds; the invariant has no tolerance for simultaneous acquisitions
+
+
+def knock(self: object) -> None:
+    """Do nothing, because the constructor of a `Connector` has already begun the attempt."""
+
 
 def hook_started(self: World, machine: Machine, call: HookCall) -> None:
     """Record the start of a hook and notify observers."""
