@@ -288,6 +288,40 @@ class LayerTests(SynchronousTestCase):
             assert_that(reached, has_item(used_below))
 
 
+def reconciler_tiers():
+    """Return the number of each module's tier, as the docstring of the package lists them."""
+    package = ast.parse((FLIP / "reconciler" / "__init__.py").read_text())
+    lists = re.findall(r"^(\d)\. .*\n((?: +.*\n?)+)", ast.get_docstring(package), re.MULTILINE)
+    return {
+        f"flip.reconciler.{name}": int(number)
+        for number, names in lists
+        for name in re.findall(r"\w+", names)
+    }
+
+
+class ReconcilerTierTests(SynchronousTestCase):
+    """The tiers within `flip.reconciler`."""
+
+    def test_every_module_has_one_of_six_tiers(self):
+        tiers = reconciler_tiers()
+        names = {name for name, _, _ in modules() if name.startswith("flip.reconciler.")}
+        assert_that(set(tiers), equal_to(names))
+        assert_that(set(tiers.values()), equal_to({1, 2, 3, 4, 5, 6}))
+
+    def test_no_module_imports_a_higher_tier(self):
+        """Imports for type checkers count too."""
+        tiers = reconciler_tiers()
+        upward = []
+        for name, _, tree in modules():
+            if name not in tiers:
+                continue
+            for target, line in imported(tree, for_types=True):
+                module = ".".join(target.split(".")[:3])
+                if tiers.get(module, 0) > tiers[name]:
+                    upward.append(f"{name}:{line} imports {module}")
+        assert_that(upward, empty())
+
+
 class InjectionTests(SynchronousTestCase):
     """The reactor, the clock and randomness."""
 

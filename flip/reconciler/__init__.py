@@ -1,1 +1,22 @@
-"""The reconciler: acquires and releases resources to match the placement of the cluster."""
+"""The reconciler: acquires and releases resources to match the placement of the cluster.
+
+The modules form six tiers. Each imports only from its own tier and from those listed before it.
+tests/test_layers.py reads this list and enforces it, so a new module must be added here.
+
+1. Rules: pure functions and state machines, without timers or I/O.
+       acquisitions, candidates, decision, holding, lifecycle, mismatch_states, point_changes,
+       quarantine_states, role_states, summaries
+2. State: what this node knows about the cluster and about its own data points.
+       caretaking, cluster_view, cohosts, config_ranks, hook_queue, local_ownership, membership,
+       newest_config, precedence, replacements, resource_table, restart_ticket, waiting_points
+3. Eligibility: whether this node may own the data points of a system.
+       drains, eligibility, failback, pauses, quarantine, readiness, roles
+4. One system: places its data points, and runs and verifies their hooks.
+       attempts, claim_conflicts, placement, situations, starts, system, verification
+5. All systems: the reconciler itself, and what concerns several systems or configurations.
+       alarms, former_holders, mismatch, orphaned, overlap, reannouncer, reconciler, succession,
+       summary_exchange
+6. Users of the reconciler: the parts of a node that follow it or direct it.
+       fence_supervisor, guard_supervisor, hook_retries, notify_scripts, restart, service_guard,
+       shutdown, state_hooks
+"""
