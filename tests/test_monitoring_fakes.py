@@ -11,12 +11,11 @@ from flip.checks.prober import LinkSource
 from flip.monitoring.notify import EventRunner
 from flip.web.connection import ConnectionSite
 from tests.alarms import Alarms
-from tests.checks.test_link import Source
-from tests.checks.test_resolver import Receiver
+from tests.checks.fakes import Receiver, Source
 from tests.interfaces import verify
-from tests.monitoring.test_notify import FakePrograms
+from tests.monitoring.fakes import FakePrograms
 from tests.web.client import Client
-from tests.web.test_connection import FixedSite
+from tests.web.sites import FixedSite
 
 
 class FakeTests(SynchronousTestCase):

@@ -7,7 +7,7 @@ from twisted.trial.runner import TestLoader
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.samples import has_sample
-from tests.simulation.test_schedules import DIRECTED
+from tests.simulation.directed import DIRECTED
 from tests.suites import REAL_FAILOVERS, RULE_TESTS, SLOW, WAITING, flatten, is_slow
 
 

@@ -12,8 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.adapters import secondaries
 from flip.guard.interface import Deadline
 from flip.kernel.interface import AddAddress, RemoveAddress
-from tests.addresses import case, test_conflicts, test_service
-from tests.kernel import test_changes
+from tests.addresses import case
+from tests.addresses.conflict_case import ConflictsCase
+from tests.addresses.service_case import AddressesCase
+from tests.kernel.case import ADDRESS, ChangesTestCase
 from tests.kernel.fake import ETH0, on
 
 ONE, MAC = "10.0.0.1", "02:00:00:00:00:99"
@@ -28,7 +30,7 @@ def ignore(*args):
     pass
 
 
-class ServiceTests(test_service.AddressesCase):
+class ServiceTests(AddressesCase):
     """A service that reports its alarms as text."""
 
     def make_provider(self, systems, recorded):
@@ -122,7 +124,7 @@ class ExclusiveTests(case.ProviderCase):
         assert_that(self.kernel.announced, has_item((1000, (on(ONE),))))
 
 
-class ConflictTests(test_conflicts.ConflictsCase):
+class ConflictTests(ConflictsCase):
     """A detector with the callbacks of the first release."""
 
     system = case.addresses(on_conflict="wait")
@@ -145,11 +147,11 @@ class ConflictTests(test_conflicts.ConflictsCase):
         assert_that(self.notes, has_item(contains_string(MAC)))
 
 
-class KernelTests(test_changes.ChangesTestCase):
+class KernelTests(ChangesTestCase):
     """The parts of a `LinuxKernel`, over a scripted kernel."""
 
     def test_changes_of_both_releases_add_and_remove(self):
-        kernel, address = self.kernel, test_changes.ADDRESS
+        kernel, address = self.kernel, ADDRESS
         now, parts = self.harness.reactor.seconds, (kernel._table, kernel._watch, kernel._exchange)
         pace, resetter = kernel._exchange._pace, kernel._changes._resetter
         for changes in (

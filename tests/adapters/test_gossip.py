@@ -13,11 +13,13 @@ from flip.membership.health import Health
 from flip.membership.port import GossipPort
 from flip.membership.roster import Roster
 from flip.wire.messages import PingReq
-from tests.membership import test_anti_entropy, test_exchange, test_frames
+from tests.membership.anti_entropy_case import AntiEntropyTestCase
+from tests.membership.exchange_case import ExchangeTestCase
+from tests.membership.streams import seal
 from tests.wire.samples import sync_messages
 
 
-class ExchangeTests(test_exchange.ExchangeTestCase):
+class ExchangeTests(ExchangeTestCase):
     """The parts that probe."""
 
     def test_exchange_runs_indirect_probes(self):
@@ -49,7 +51,7 @@ class ExchangeTests(test_exchange.ExchangeTestCase):
         )
 
 
-class SyncTests(test_anti_entropy.AntiEntropyTestCase):
+class SyncTests(AntiEntropyTestCase):
     """State exchanges."""
 
     def test_reconciliation_begins_one_exchange_per_interval(self):
@@ -64,7 +66,7 @@ class SyncTests(test_anti_entropy.AntiEntropyTestCase):
     @given(sync_messages)
     def test_message_is_sent_without_naming_the_peer(self, message):
         protocol = import_module("flip.membership.frames").SyncProtocol
-        sender, receiver = (protocol(self.clock, test_frames.seal(id)) for id in "ba")
+        sender, receiver = (protocol(self.clock, seal(id)) for id in "ba")
         sender.transport = StringTransport()
         sender.send(message)
         receiver.dataReceived(sender.transport.value())

@@ -23,7 +23,7 @@ from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.schedules import Schedule
 from flip.simulation.world import World
 from tests.interfaces import verify
-from tests.simulation.test_guard import DESCRIPTION
+from tests.simulation.guarded import DESCRIPTION
 
 POINT = ("ip", "a")
 VIP = Address("eth0", "10.0.0.100", 32)

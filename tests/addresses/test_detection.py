@@ -12,7 +12,7 @@ from flip.kernel.interface import Assigned
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause
 from tests.addresses.case import ADDRESS, addresses
-from tests.addresses.test_service import ONE, AddressesCase
+from tests.addresses.service_case import ONE, AddressesCase
 from tests.kernel.fake import ETH0, on
 
 FAR = "fd00:1::1"

@@ -18,7 +18,7 @@ from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.view import ViewHolder
 from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.addresses.case import addresses
-from tests.addresses.test_conflicts import RosterCase
+from tests.addresses.conflict_case import RosterCase
 from tests.kernel.fake import FakeKernel, on
 
 MAC = "02:00:00:00:00:99"

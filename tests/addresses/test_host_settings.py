@@ -3,7 +3,7 @@
 from hamcrest import assert_that, empty, equal_to, has_item, none
 
 from flip.addresses.links import LinksMemory
-from tests.addresses.test_service import AddressesCase
+from tests.addresses.service_case import AddressesCase
 
 REASON = "the sysctl is in the way"
 

@@ -15,7 +15,7 @@ from flip.membership.roster import State
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.addresses.case import addresses
-from tests.addresses.test_conflicts import RosterCase
+from tests.addresses.conflict_case import RosterCase
 
 LATENESS = 1.2
 

@@ -10,7 +10,7 @@ from flip.addresses.repair import Repair
 from flip.addresses.service import AddressService
 from flip.addresses.unmanaged import UnmanagedAddressCheck
 from tests.addresses.case import ProviderCase, addresses
-from tests.addresses.test_service import AddressesCase
+from tests.addresses.service_case import AddressesCase
 from tests.configuration import config
 from tests.kernel.fake import ETH0, on
 from tests.reconciler.fakes import roster_of

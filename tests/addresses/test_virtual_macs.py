@@ -16,7 +16,7 @@ from flip.config.values import RouteOrRule
 from flip.kernel.interface import AddAddress, Macvlan
 from flip.wire.claims import Phase
 from tests.addresses.case import addresses
-from tests.addresses.test_service import ONE, TWO, AddressesCase
+from tests.addresses.service_case import ONE, TWO, AddressesCase
 from tests.kernel.fake import ETH0, FakeKernel, on
 
 CONFIG = {"interface": "eth0", "virtual_mac": "00:00:5E:00:01:33"}

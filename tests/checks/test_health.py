@@ -12,7 +12,6 @@ from hamcrest import (
 )
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
@@ -25,6 +24,7 @@ from flip.membership.roster import Change
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, eligibility_state
+from tests.checks.fakes import Prober
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 from tests.samples import examples
@@ -34,29 +34,6 @@ INTERVAL, TIMEOUT, RISE, FALL = 1.0, 0.5, 2, 3
 
 def check(rise: int = RISE, fall: int = FALL) -> Check:
     return Check("tcp", "127.0.0.1:80", 200, INTERVAL, TIMEOUT, rise, fall)
-
-
-class Prober:
-    """Probes that the test completes."""
-
-    def __init__(self) -> None:
-        self.pending: list[Deferred[None]] = []
-        self.begun = 0
-        self.cancelled = 0
-        self.error: Exception | None = None
-
-    def probe(self, system: str) -> Deferred[None]:
-        assert not self.pending, "two checks at once"
-        self.begun += 1
-        if self.error is not None:
-            raise self.error
-        probe: Deferred[None] = Deferred(self._cancel)
-        self.pending.append(probe)
-        return probe
-
-    def _cancel(self, probe: Deferred[None]) -> None:
-        self.cancelled += 1
-        self.pending.remove(probe)
 
 
 class HealthCase(SynchronousTestCase):

@@ -1,33 +1,12 @@
 """Tests for `flip.checks.link`."""
 
 from hamcrest import assert_that, contains_string, equal_to, none
-from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.checks.link import RETRY, LinkProbe, LinkStates
 from flip.errors import AddressError, CheckFailed
-from flip.kernel.interface import Link
-
-
-class Source:
-    """A host whose only interface is eth1, and whose start the test completes."""
-
-    def __init__(self):
-        self.started = Deferred()
-        self.stopped = False
-
-    def start(self):
-        return self.started
-
-    def stop(self):
-        self.stopped = True
-
-    def links(self):
-        return {"eth1": Link(2, "eth1", b"", up=True, announces=True)}
-
-    def observe(self, observer):
-        pass
+from tests.checks.fakes import Source
 
 
 class LinkTests(SynchronousTestCase):

@@ -11,12 +11,9 @@ from unittest import mock
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length, none
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred, fail
-from twisted.internet.error import ConnectionDone, ConnectionLost, DNSLookupError, getConnectError
-from twisted.internet.interfaces import IProtocol
+from twisted.internet.error import ConnectionDone, ConnectionLost, DNSLookupError
 from twisted.internet.protocol import Factory
 from twisted.internet.task import Clock
-from twisted.internet.testing import MemoryReactorClock, StringTransport
-from twisted.logger import capturedLogs
 from twisted.protocols.policies import WrappingFactory
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
@@ -29,64 +26,9 @@ from flip.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet, within
 from flip.config import Check
 from flip.errors import CheckFailed, CheckTimedOut, HookFailed
 from flip.programs.call import Hook
+from tests.checks.case import TIMEOUT, ProbeCase, check
 from tests.configuration import config, system
 from tests.reconciler.fakes import HOOKS, Hooks
-
-TIMEOUT = 0.5
-
-
-def check(kind: str, target: str, expect: int = 200, **payload: bytes) -> Check:
-    return Check(kind, target, expect, 1.0, TIMEOUT, 2, 3, **payload)
-
-
-class HalfClosable(StringTransport):
-    """A transport that supports half-close."""
-
-    ended = False
-    protocol: IProtocol
-
-    def loseWriteConnection(self) -> None:
-        self.ended = True
-
-    def loseConnection(self) -> None:
-        """Lose the connection at once if the write side is already closed."""
-        super().loseConnection()
-        if self.ended:
-            self.ended = False
-            self.protocol.connectionLost(Failure(ConnectionDone()))
-
-
-class ProbeCase(SynchronousTestCase):
-    """Controls the connection that a probe requests."""
-
-    def setUp(self) -> None:
-        self.reactor: Any = MemoryReactorClock()
-
-    def connect(self) -> StringTransport:
-        """Complete the requested connection."""
-        *_, (_, _, factory, *_) = self.reactor.tcpClients
-        self.protocol: IProtocol = factory.buildProtocol(None)
-        transport = HalfClosable()
-        transport.protocol = self.protocol
-        self.protocol.makeConnection(transport)
-        return transport
-
-    def logged(self) -> list[Any]:
-        """Return the events that Twisted logs when the probe's factory starts and stops."""
-        *_, (_, _, factory, *_) = self.reactor.tcpClients
-        with capturedLogs() as logs:
-            factory.doStart()
-            factory.doStop()
-        return list(logs)
-
-    def refuse(self, number: int = 111) -> None:
-        """Fail the requested connection."""
-        *_, (_, _, factory, *_) = self.reactor.tcpClients
-        factory.clientConnectionFailed(None, Failure(getConnectError((number, "No"))))
-
-    def reason(self, result: Deferred[None]) -> str:
-        """Return the reason why the probe failed."""
-        return str(self.failureResultOf(result, CheckFailed).value.details)
 
 
 class TcpTests(ProbeCase):

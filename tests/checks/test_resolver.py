@@ -11,34 +11,14 @@ from typing import Any
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.internet.address import IPv4Address, IPv6Address
-from twisted.internet.interfaces import IAddress, IHostResolution, IResolutionReceiver
 from twisted.trial.unittest import SynchronousTestCase
-from zope.interface import implementer
 
 from flip.checks.resolver import ThreadedResolver
 from flip.process import reexec
+from tests.checks.fakes import Receiver
 
 V4 = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 0))
 V6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 0, 0, 2))
-
-
-@implementer(IResolutionReceiver)
-class Receiver:
-    """Records the results of a lookup."""
-
-    def __init__(self) -> None:
-        self.addresses: list[IAddress] = []
-        self.name = ""
-        self.complete = False
-
-    def resolutionBegan(self, resolution: IHostResolution) -> None:
-        self.name = resolution.name
-
-    def addressResolved(self, address: IAddress) -> None:
-        self.addresses.append(address)
-
-    def resolutionComplete(self) -> None:
-        self.complete = True
 
 
 class ResolverTests(SynchronousTestCase):

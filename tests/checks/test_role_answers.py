@@ -19,8 +19,8 @@ from flip.programs.call import Hook
 from flip.programs.runner import HookRunner
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
-from tests.checks.test_health import Prober
-from tests.checks.test_probes import TIMEOUT, ProbeCase, check
+from tests.checks.case import TIMEOUT, ProbeCase, check
+from tests.checks.fakes import Prober
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 

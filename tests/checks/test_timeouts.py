@@ -10,8 +10,8 @@ from flip.errors import CheckFailed, CheckTimedOut, NoAnswer
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState
-from tests.checks.test_health import Prober
-from tests.checks.test_probes import TIMEOUT, check
+from tests.checks.case import TIMEOUT, check
+from tests.checks.fakes import Prober
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 

@@ -14,7 +14,7 @@ from flip.config import load, paths
 from flip.hooks import units
 from flip.units import permissions
 from tests.required import require
-from tests.units.test_survey import UnitsCase
+from tests.units.case import UnitsCase
 
 MOUNT = r"srv-my\x2ddb.mount"
 POLKIT = """

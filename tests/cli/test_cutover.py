@@ -24,9 +24,8 @@ from flip.programs import hooks
 from flip.units import rehearsal
 from flip.units.rehearsal import FailedCheck, Rehearsal
 from tests.cli.case import CommandCase
-from tests.cutover.test_peers import MemorySocket
-from tests.cutover.test_uplinks import SHARED, host
-from tests.cutover.test_uplinks import VIP as UPLINK
+from tests.cutover.fakes import SHARED, MemorySocket, host
+from tests.cutover.fakes import VIP as UPLINK
 from tests.kernel.fake import on
 
 VIP = "10.0.0.100"

@@ -17,7 +17,7 @@ import flip.control.client
 from flip.cli import local_nodes
 from flip.errors import RequestRefused
 from tests.cli.case import CommandCase
-from tests.cli.test_status import MEMBER, STATUS
+from tests.cli.statuses import MEMBER, STATUS
 from tests.matchers import all_of
 
 

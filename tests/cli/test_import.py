@@ -14,7 +14,7 @@ from flip.config import identity, load, paths
 from flip.errors import HookNotFound
 from flip.programs import hooks
 from tests.cli.case import CommandCase
-from tests.importer.test_keepalived import instance
+from tests.importer.case import instance
 from tests.patching import replaced
 
 NODES = "--node web1=192.0.2.1 --node web2=192.0.2.2"

@@ -21,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.cli import COMMANDS
-from tests.cli.test_status import STATUS
+from tests.cli.statuses import STATUS
 from tests.config.case import GOOD
 
 ROOT = Path(flip.__file__).parent.parent

@@ -20,7 +20,7 @@ from flip.errors import SetupFailed
 from flip.units.permissions import POLKIT_RULE
 from tests.cli.case import CommandCase
 from tests.required import require
-from tests.units.test_upgrade import CURRENT, install_earlier_files
+from tests.units.case import CURRENT, install_earlier_files
 
 
 class RefusalTests(CommandCase):

@@ -7,9 +7,12 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from hamcrest import assert_that, equal_to
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.control.commands import commands
 from flip.simulation.invariants import Invariants
+from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 
@@ -32,6 +35,8 @@ FLIP1_DOWN = {"flip": {ONE, TWO}, "flip1": set(), "flip2": set()}
 # With the example's settings, a probe starts within one interval and fails after its timeout.
 DETECTION = 1.0 + 1.5
 SETTLING = 12.0  # seconds for any of these clusters to converge after the last fault
+ADDRESSES = {"type": "shard", "provider": "address", "config": {"interface": "eth0"}}
+CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 400, "rise": 2, "fall": 3}
 
 
 def larger(count: int, data: int, **settings: Any) -> dict[str, Any]:
@@ -99,3 +104,15 @@ def is_converged(world: World) -> bool:
         for reconciler in node.parts.reconciler.systems.values()
         for claims in (reconciler.claims(),)
     )
+
+
+def confirm(world: World, at: str, *ids: object, force: object = True) -> None:
+    """Send the request of `flip confirm-down` to the node `at`."""
+    parts = world[at].running_node.parts
+    request = {"ids": [*ids], "force": force, "by": "alice (as root)"}
+    commands(lambda: parts, Deferred)["confirm-down"](request)
+
+
+def kinds(machine: Machine) -> list[str]:
+    """Return the kinds of the events in a node's state database."""
+    return [event.kind for event in machine.running_node.journal.events(10_000)]

@@ -9,7 +9,9 @@ from flip.membership import service
 from flip.membership.sync import TIME_LIMIT, Sync
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import holdings, larger
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
+
+CHECK = {"name": "a", "run": "a", "interval": 200, "fall": 1, "rise": 1}
 
 
 class LaggingCase(CommandLineCase):

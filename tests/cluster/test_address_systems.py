@@ -18,11 +18,9 @@ from flip.simulation.schedules.clusters import crowded
 from flip.simulation.schedules.generator import CHANGING, generate
 from flip.simulation.schedules.play import play
 from flip.simulation.world import World
-from tests.cluster.case import system
+from tests.cluster.case import ADDRESSES, system
 from tests.laws import changes, states
 from tests.samples import sampled
-
-ADDRESSES = {"type": "shard", "provider": "address", "config": {"interface": "eth0"}}
 
 
 class SecondSystemTests(SynchronousTestCase):

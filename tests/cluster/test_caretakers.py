@@ -27,8 +27,7 @@ from flip.simulation.schedules.generator import generate
 from flip.simulation.world import Violation
 from flip.wire.claims import Phase
 from tests.cluster.case import SETTLING, holdings, larger
-from tests.cluster.lagging import LaggingCase
-from tests.cluster.test_stand_ins import CHECK
+from tests.cluster.lagging import CHECK, LaggingCase
 from tests.reconfiguration.case import renamed, with_data, with_system
 from tests.simulation.violations import violation_of
 

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Collection
 from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to, has_key, less_than
 
 from flip.allocation import plan
 from flip.config import Config
-from flip.simulation.machine import Machine
-from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from tests.cluster.case import (
     ALL_ACTIVE,
@@ -25,6 +21,7 @@ from tests.cluster.case import (
     is_converged,
     larger,
 )
+from tests.cluster.recorders import OutageTimer
 from tests.matchers import has_item, not_
 from tests.samples import sampled
 
@@ -203,25 +200,6 @@ class ServersTests(ClusterTestCase):
             "dropped_UnknownSender"
         ]
         assert_that(dropped > 0, equal_to(True))
-
-
-class OutageTimer(WorldObserver):
-    """Measures the longest time for which a data point had no owner."""
-
-    def __init__(self, world: World, data: Collection[str]) -> None:
-        self._world = world
-        self._data = data
-        self._since: dict[str, float] = {}
-        self.longest = 0.0
-
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Time each outage from the last owner's release to the next acquisition."""
-        served = {datum for data in holdings(self._world).values() for datum in data}
-        for datum in self._data:
-            if datum not in served:
-                self._since.setdefault(datum, self._world.now)
-            elif datum in self._since:
-                self.longest = max(self.longest, self._world.now - self._since.pop(datum))
 
 
 class AddingTests(ClusterTestCase):

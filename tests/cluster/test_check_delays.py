@@ -11,49 +11,18 @@ from hamcrest import (
     is_not,
     less_than,
     none,
-    same_instance,
 )
 
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.wire.eligibility import EligibilityState
-from tests.cluster.case import SETTLING, holdings, larger
-from tests.cluster.test_penalties import PenaltyCase
+from tests.cluster.case import SETTLING, larger
+from tests.cluster.penalty_case import DelayCase
 
 FALL, RISE = 8.0, 6.0  # seconds
 LINK = {"name": "uplink", "link": "eth0", "fall_after": 8000, "rise_after": 6000}
 RISING = {"name": "web", "tcp": "127.0.0.1:80", "interval": 2000, "rise": 4, "rise_on_start": True}
 VIP = "10.0.0.100"
-
-
-class DelayCase(PenaltyCase):
-    def link(self, id="n0", *, up):
-        self.world[id].stack.set_link("eth0", up=up)
-
-    def time_until_owner(self, id):
-        return self.world.run_until(self.world[id].held, 2 * SETTLING)
-
-    def expect_nothing_for(self, seconds):
-        before, end = holdings(self.world), self.world.now + seconds
-        while self.world.now < end:
-            self.world.run(0.05)
-            assert_that(holdings(self.world), equal_to(before))
-
-    def restart(self, id="n0"):
-        """Run `flip restart`, and return the seconds until the new run acts."""
-        machine, before = self.world[id], self.world[id].node
-        schedule_faults(self.world, [read(f"upgrade {id}@{self.world.now + 0.01}")])
-        began = self.world.now
-        self.world.run(3)
-        assert_that(machine.running_node, is_not(same_instance(before)))
-        return self.world.now - began
-
-    def change(self, check):
-        self.reload(self.world, self.describe(check=check), pause=0)
-
-    def check_of(self, id):
-        (check,) = self.status(id)["systems"]["ip"]["checks"]
-        return check
 
 
 class LinkDelayTests(DelayCase):

@@ -10,19 +10,19 @@ from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from flip.simulation.world import World
 from tests.cluster.case import (
     ALL_ACTIVE,
+    CHECK,
     FLIP1_DOWN,
     ONE,
     SETTLING,
     TWO,
     ClusterTestCase,
     holdings,
+    kinds,
     larger,
     system,
 )
-from tests.cluster.test_process_faults import kinds
 from tests.matchers import has_item, is_not
 
-CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 400, "rise": 2, "fall": 3}
 FALL_TIME = 3 * 0.5 + 0.4 + 0.1  # seconds until three consecutive checks have failed
 RISE_TIME = 2 * 0.5 + 0.1
 HANDOVER = 0.3  # seconds: `delay`, two hooks, a message

@@ -13,9 +13,7 @@ from hamcrest import (
     raises,
     string_contains_in_order,
 )
-from twisted.internet.defer import Deferred
 
-from flip.control.commands import commands
 from flip.errors import BadRequest, CannotConfirm
 from flip.membership.member import OPERATOR, OUTSIDERS
 from flip.membership.roster import State
@@ -29,16 +27,10 @@ from tests.cluster.case import (
     SETTLING,
     TWO,
     ClusterTestCase,
+    confirm,
     larger,
 )
 from tests.matchers import has_item
-
-
-def confirm(world: World, at: str, *ids: object, force: object = True) -> None:
-    """Send the request of `flip confirm-down` to the node `at`."""
-    parts = world[at].running_node.parts
-    request = {"ids": [*ids], "force": force, "by": "alice (as root)"}
-    commands(lambda: parts, Deferred)["confirm-down"](request)
 
 
 class SurvivorTests(ClusterTestCase):

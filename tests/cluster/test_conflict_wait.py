@@ -21,8 +21,8 @@ from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.faults.links import FOREIGN_MAC
-from tests.cluster.test_move import NOT_SERVED, CommandLineCase
-from tests.cluster.test_peer_probes import VIP, PeerProbeCase, described
+from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase
+from tests.cluster.peer_probe_case import VIP, PeerProbeCase, described
 
 
 class HandoverTests(PeerProbeCase):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 from hamcrest import (
@@ -25,15 +25,14 @@ from flip.consensus.applier import REMOVED
 from flip.consensus.bootstrap import Founders
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
-from flip.consensus.service import ConsensusService
 from flip.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.errors import CannotAgree
 from flip.simulation import daemon
 from flip.simulation.world import World
-from tests.cluster.case import SETTLING, ClusterTestCase, holdings, is_converged, larger
-from tests.cluster.test_changes import OutageTimer
-from tests.cluster.test_confirm_down import confirm
-from tests.cluster.test_reload import planned
+from tests.cluster.case import SETTLING, confirm, holdings, is_converged, larger
+from tests.cluster.consensus_case import ConsensusCase
+from tests.cluster.recorders import OutageTimer
+from tests.cluster.reload_case import planned
 
 THREE_EACH = {"n0": 3, "n1": 3, "n2": 3}
 ONE_EACH = {"n0": 1, "n1": 1, "n2": 1, "n3": 1}
@@ -43,44 +42,6 @@ TWO_EACH = dict.fromkeys(ONE_EACH, 2)
 def accepted(world: World, id: str) -> bool:
     """Return whether a node has accepted a proposal that it does not yet know to be committed."""
     return read(world[id].disk.mount().load(AGREEMENT), lambda: "").accepted is not None
-
-
-class ConsensusCase(ClusterTestCase):
-    """Base class for clusters that run consensus."""
-
-    def running(self, description: Mapping[str, Any], *, without: str | None = None) -> World:
-        """Start a cluster, optionally without one node, and let it converge."""
-        world = self.cluster(description)
-        world.agree(description)
-        world.start(*(id for id in world.machines if id != without))
-        world.run(SETTLING)
-        return world
-
-    def consensus(self, world: World, id: str) -> ConsensusService:
-        """Return a node's consensus service."""
-        found = world[id].running_node.parts.consensus
-        assert found is not None
-        return found
-
-    def apply(self, world: World, id: str, description: Mapping[str, Any]) -> Deferred[Decision]:
-        """Propose a configuration on a node."""
-        file = shared(description)
-        return Deferred.fromCoroutine(
-            self.consensus(world, id).change(
-                lambda now, page: None if now.file == file else with_file(now, page, file)
-            )
-        )
-
-    def expect_committed(self, world: World, proposal: Deferred[Decision]) -> None:
-        """Assert that the proposal is committed."""
-        world.run(3)
-        assert_that(self.successResultOf(proposal).outcome, equal_to(Outcome.DECIDED))
-
-    def expect_committed_everywhere(self, world: World, proposal: Deferred[Decision]) -> None:
-        """Assert that the proposal is committed, and that all running nodes have its revision."""
-        self.expect_committed(world, proposal)
-        numbers = {self.consensus(world, id).number for id in world.machines if world[id].node}
-        assert_that(len(numbers), equal_to(1), f"{numbers}")
 
 
 class ChangeTests(ConsensusCase):

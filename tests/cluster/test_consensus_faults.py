@@ -12,7 +12,7 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from flip.errors import CannotAgree
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, holdings, larger
-from tests.cluster.test_consensus import ConsensusCase
+from tests.cluster.consensus_case import ConsensusCase
 from tests.samples import sampled
 
 # Each seed takes about 1 s. In the last one, the proposer is dead when a peer queries it.

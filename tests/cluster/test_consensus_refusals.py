@@ -11,9 +11,8 @@ from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import CannotAgree
 from flip.reconfiguration.reload import Reload
-from tests.cluster.case import larger
-from tests.cluster.test_confirm_down import confirm
-from tests.cluster.test_consensus import ConsensusCase
+from tests.cluster.case import confirm, larger
+from tests.cluster.consensus_case import ConsensusCase
 
 
 class RefusalTests(ConsensusCase):

@@ -11,7 +11,7 @@ from flip.monitoring import impairments
 from flip.simulation.distributions import Uniform
 from flip.wire.impairments import Defects
 from tests.cluster.case import holdings, larger
-from tests.cluster.test_move import NOT_SERVED, UNKNOWN, CommandLineCase
+from tests.cluster.command_line_case import NOT_SERVED, UNKNOWN, CommandLineCase
 from tests.reconfiguration.case import renamed
 
 DATA = {f"d{number}" for number in range(6)}

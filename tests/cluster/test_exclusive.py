@@ -39,10 +39,10 @@ from tests.cluster.case import (
     TWO,
     ClusterTestCase,
     holdings,
+    kinds,
     larger,
     system,
 )
-from tests.cluster.test_process_faults import kinds
 from tests.laws import changes, states
 from tests.matchers import has_item, is_not
 from tests.samples import sampled

@@ -9,7 +9,7 @@ from flip.monitoring import impairments
 from flip.monitoring.handover_progress import HandoverStage, judge_handover
 from flip.simulation.distributions import Uniform
 from flip.wire.impairments import Defects
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
 
 POINT = ("ip", "d0")
 

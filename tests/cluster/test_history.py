@@ -15,7 +15,7 @@ from flip.simulation.method import Method
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from tests.cluster.case import ClusterTestCase, larger
-from tests.control.test_commands import ask
+from tests.control.requests import ask
 
 FIT, RETURNED, DRAINED, FAILING = list(EligibilityState)[:4]
 IP, WEB, BOTH = {"ip": ["x"]}, {"web": ["x"]}, {"ip": ["x"], "db": ["y"]}

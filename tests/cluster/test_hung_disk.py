@@ -8,7 +8,7 @@ from flip.errors import CannotRestart
 from flip.journal.writer import OVERDUE
 from flip.monitoring.status import status
 from tests.cluster.case import SETTLING, holdings
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
 
 ALL = "n0,n1,n2"
 

@@ -17,10 +17,9 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import holdings, larger
-from tests.cluster.lagging import LaggingCase
-from tests.cluster.test_move import NOT_SERVED, START, UNKNOWN
-from tests.cluster.test_stand_ins import CHECK
-from tests.monitoring.test_status import ask
+from tests.cluster.command_line_case import NOT_SERVED, START, UNKNOWN
+from tests.cluster.lagging import CHECK, LaggingCase
+from tests.monitoring.statuses import ask
 from tests.reconfiguration.case import with_data
 from tests.samples import sampled
 

@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 from flip.journal.journal import Journal
 from flip.monitoring.status import status
 from tests.cluster.case import ONE, TWO, system
-from tests.cluster.test_fence import FENCED, HEIR, OWNER, STOP, FenceTestCase, Resets
+from tests.cluster.fence_case import FENCED, HEIR, OWNER, STOP, FenceTestCase, Resets
 from tests.laws import changes
 
 REQUIRED = contains_string("requires a lease of at least 19000")

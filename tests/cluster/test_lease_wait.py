@@ -5,7 +5,7 @@ from hamcrest import assert_that, close_to, greater_than
 from flip.exclusive.lease import LeaseTerms
 from flip.simulation.lifetimes import longest_delay
 from tests.cluster.case import ONE, TWO, system
-from tests.cluster.test_reload import ReloadTestCase
+from tests.cluster.reload_case import ReloadTestCase
 from tests.samples import sampled
 
 

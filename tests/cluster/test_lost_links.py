@@ -8,7 +8,7 @@ from flip.addresses.duplicates import SWEEP
 from flip.alarms import AlarmCode
 from flip.monitoring.status import status
 from flip.simulation import kernel
-from tests.cluster.test_peer_probes import OTHER, SIX, VIP, PeerProbeCase, described, give_addresses
+from tests.cluster.peer_probe_case import OTHER, SIX, VIP, PeerProbeCase, described, give_addresses
 
 LIMIT = 45  # seconds for which health may be OK
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.cluster.case import larger
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
 
 
 class MessageTests(CommandLineCase):

@@ -8,7 +8,7 @@ from twisted.internet.task import deferLater
 
 from flip.wire.messages import MANUAL_FAILBACK
 from tests.cluster.case import larger
-from tests.cluster.test_move import NOT_SERVED, CommandLineCase
+from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase
 
 
 class ManualFailbackTests(CommandLineCase):

@@ -11,8 +11,7 @@ from flip.consensus.revision import shared
 from flip.consensus.successors import with_file
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
-from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
-from tests.cluster.test_checks import CHECK
+from tests.cluster.case import CHECK, ONE, TWO, ClusterTestCase, larger, system
 
 Move = tuple[str, str | None, str | None, str | None]
 

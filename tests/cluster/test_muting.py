@@ -15,22 +15,12 @@ from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.kernel import SimulatedKernel
-from flip.simulation.observer import WorldObserver
 from flip.wire.messages import RESTART_GRACE
 from tests.cluster.case import ClusterTestCase, system
+from tests.cluster.recorders import Announcements
 
 OLD, NEW, VIP = "flip1", "flip", "192.0.2.10"
 ADDRESS = Address("eth0", VIP, 32)
-
-
-class Announcements(WorldObserver):
-    """Records the machines that have announced an address."""
-
-    def __init__(self):
-        self.by = set()
-
-    def announced(self, machine, point):
-        self.by.add(machine.id)
 
 
 def repair(world):

@@ -6,10 +6,9 @@ from flip.reconciler.notify_scripts import MOST_WAITING
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from tests.cluster.case import ONE, ClusterTestCase, system
-from tests.cluster.test_checks import CHECK
-from tests.cluster.test_state_hooks import alarms, reconfigure
-from tests.control.test_commands import ask
+from tests.cluster.case import CHECK, ONE, ClusterTestCase, system
+from tests.cluster.state_hooks import alarms, reconfigure
+from tests.control.requests import ask
 
 MASTER, STANDBY = "flip1", "flip"
 ENTRY = {"name": "VI_1", "priority": {MASTER: 150}, "notify": "notify"}

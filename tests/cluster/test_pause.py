@@ -14,7 +14,7 @@ from flip.simulation.faults import read
 from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from tests.cluster.case import holdings, larger
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
 from tests.laws.changes import apply
 
 VIP = "192.0.2.20"

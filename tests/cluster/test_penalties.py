@@ -1,7 +1,5 @@
 """Several checks, link checks and penalties in whole clusters on virtual time."""
 
-import copy
-
 from hamcrest import (
     all_of,
     assert_that,
@@ -16,63 +14,12 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants.convergence import Convergence
-from tests.cluster.case import SETTLING, holdings, larger
-from tests.cluster.test_reload import ReloadTestCase
-from tests.web.test_metrics import scrape
-
-TIMING = {"interval": 500, "timeout": 400, "rise": 2, "fall": 2}
-CHECKS = [
-    {"name": "web", "tcp": "127.0.0.1:80", **TIMING},
-    {"name": "cache", "tcp": "127.0.0.1:81", "penalty": 10, **TIMING},
-    {"name": "db", "tcp": "127.0.0.1:82", "penalty": 20, **TIMING},
-    {"name": "uplink", "link": "eth1", "penalty": 15},
-]
-QUIET = 2.5  # seconds after which a check has failed or recovered, and its move is complete
-
-
-class PenaltyCase(ReloadTestCase):
-    """Three servers with one data point, which fails over in the order n0, n1, n2."""
-
-    def describe(self, **settings):
-        description = larger(3, 1)
-        settings = {"type": "failover", "check": copy.deepcopy(CHECKS), **settings}
-        description["cluster"]["system"]["ip"] |= settings
-        return description
-
-    def begin(self, **settings):
-        self.world = world = self.cluster(self.describe(**settings))
-        world.start()
-        world.run_until(Convergence(world, self.invariants.neighbours).reached, SETTLING)
-        return world
-
-    def break_checks(self, **checks):
-        """Make exactly these checks fail on the named nodes, and wait for the consequences."""
-        for id, names in checks.items():
-            self.world[id].check_faults.fails = {f"ip/{name}" for name in names.split()}
-        self.world.fault(f"failing checks: {checks}")
-        self.world.run(QUIET)
-
-    def expect_owners(self, *ids):
-        found = [id for id, held in holdings(self.world).items() if held]
-        assert_that(found, equal_to([*ids]), "\n".join(self.world.history))
-
-    def events(self, id, *kinds):
-        log = self.world[id].running_node.parts.events
-        return [event for event in log.after(0) if event.kind in kinds]
-
-    def status(self, id):
-        return status(self.world[id].running_node.parts)
-
-    def failback(self, id):
-        return self.world[id].running_node.parts.reconciler.failback
-
-    def forget_hooks(self):
-        for machine in self.world.machines.values():
-            machine.runs.clear()
+from tests.cluster.case import SETTLING
+from tests.cluster.penalty_case import CHECKS, QUIET, TIMING, PenaltyCase
+from tests.web.sites import scrape
 
 
 class RankingTests(PenaltyCase):

@@ -21,15 +21,11 @@ from tests.cluster.case import (
     ClusterTestCase,
     holdings,
     is_converged,
+    kinds,
     larger,
 )
 from tests.matchers import has_item
 from tests.samples import sampled
-
-
-def kinds(machine: Machine) -> list[str]:
-    """Return the kinds of the events in a node's state database."""
-    return [event.kind for event in machine.running_node.journal.events(10_000)]
 
 
 class OrphanTests(ClusterTestCase):

@@ -27,7 +27,7 @@ from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 from flip.wire.impairments import reported
 from tests.cluster.case import EXAMPLE_CONFIG, FLIP1_DOWN, TWO, ClusterTestCase
-from tests.control.test_commands import ask
+from tests.control.requests import ask
 
 OWNER, STANDBY = NODES = "flip1", "flip"
 ADDRESSES = X, Y, Z = "192.0.2.1", "192.0.2.2", "192.0.2.3"

@@ -4,7 +4,7 @@ from hamcrest import assert_that, equal_to
 
 from flip.wire.messages import Status
 from tests.cluster.case import larger
-from tests.cluster.test_consensus import ConsensusCase
+from tests.cluster.consensus_case import ConsensusCase
 from tests.samples import sampled
 
 STEP = 0.005  # seconds between two gaps

@@ -24,8 +24,7 @@ from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from tests.cluster.case import DETECTION, holdings, larger
-from tests.cluster.test_confirm_down import confirm
+from tests.cluster.case import DETECTION, confirm, holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase
 
 GATEWAY = {"witness": {"ping": ["10.0.9.9"]}}

@@ -9,8 +9,7 @@ from twisted.internet.task import deferLater
 
 from flip.membership.sync import Sync
 from flip.simulation.faults import read, schedule_faults
-from tests.cluster.case import holdings, larger
-from tests.cluster.test_confirm_down import confirm
+from tests.cluster.case import confirm, holdings, larger
 from tests.matchers import has_item
 from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
 

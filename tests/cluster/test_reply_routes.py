@@ -6,7 +6,7 @@ from twisted.internet.defer import succeed
 from flip.kernel.interface import Address
 from flip.monitoring.status import status
 from flip.simulation.kernel import SimulatedKernel
-from tests.cluster.test_peer_probes import VIP, PeerProbeCase, described
+from tests.cluster.peer_probe_case import VIP, PeerProbeCase, described
 
 GLOBAL_SIX = "fd00::101"
 

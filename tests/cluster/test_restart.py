@@ -26,7 +26,6 @@ from flip.errors import CannotRestart
 from flip.membership.roster import State
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from flip.simulation.observer import WorldObserver
 from flip.wire.claims import Phase
 from flip.wire.messages import RESTART_GRACE, RestartState
 from tests.cluster.case import (
@@ -39,6 +38,7 @@ from tests.cluster.case import (
     larger,
     system,
 )
+from tests.cluster.recorders import Changes
 
 IDS = ("flip", "flip1", "flip2")
 MOVES = {"taken", "released", "probably-down", "down", "returned", "unfit"}
@@ -46,20 +46,6 @@ MOVES = {"taken", "released", "probably-down", "down", "returned", "unfit"}
 
 def vips(**config):
     return {"provider": "address", "config": {"interface": "eth0", "kernel_lease": 3000, **config}}
-
-
-class Changes(WorldObserver):
-    """Records every start and end of service, and every change of eligibility."""
-
-    def __init__(self, world):
-        self.seen = []
-        world.observe(self)
-
-    def served_changed(self, machine, point, serves):
-        self.seen.append((machine.id, point[1], serves))
-
-    def eligibility_changed(self, machine, system, standing):
-        self.seen.append((machine.id, system, standing))
 
 
 class RestartTestCase(ClusterTestCase):

@@ -9,7 +9,7 @@ from flip.consensus.revision import fingerprint, shared
 from flip.reconfiguration.file_watch import FileWatch
 from flip.wire.files import file_report
 from tests.cluster.case import larger
-from tests.cluster.test_stand_ins import CHECK
+from tests.cluster.lagging import CHECK
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 
 ACTIVATION = 45  # seconds: a poll and a review both wait for TCP in vain

@@ -6,7 +6,7 @@ from hamcrest import assert_that, equal_to, greater_than
 from twisted.internet.defer import Deferred
 
 from tests.cluster.case import larger
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
 
 
 class RemovalTests(CommandLineCase):

@@ -22,7 +22,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.cluster.case import ONE, TWO, ClusterTestCase, is_converged, system
-from tests.cluster.test_systemd_reporter import RecordingLink
+from tests.cluster.recorders import RecordingLink
 
 OWNER, NEXT_OWNER = "flip1", "flip"  # of TWO
 

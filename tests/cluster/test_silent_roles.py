@@ -4,7 +4,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 
 from flip.reconciler import role_states
 from flip.simulation.world import Violation
-from tests.cluster.test_roles import LIVE, QUIET, ROLE, RoleCase, describe
+from tests.cluster.role_case import LIVE, QUIET, ROLE, RoleCase, describe
 from tests.laws.changes import apply
 
 THREE_RESULTS = [ROLE | {"expect": "master", "standby": "slave"}, LIVE]

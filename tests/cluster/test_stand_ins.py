@@ -9,10 +9,10 @@ from hamcrest import assert_that, empty, equal_to, less_than
 from flip.reconciler.alarms import ROLLOUT, VACANCY
 from flip.wire.claims import Phase
 from tests.cluster.case import DETECTION, holdings, larger
-from tests.cluster.test_move import CommandLineCase
+from tests.cluster.command_line_case import CommandLineCase
+from tests.cluster.lagging import CHECK
 from tests.samples import sampled
 
-CHECK = {"name": "a", "run": "a", "interval": 200, "fall": 1, "rise": 1}
 LOSSES = ("leave n0", "kill n0", "fail-check n0", "cut n0")
 DISTURBANCES = (None, "restart n1", "upgrade n1", "drain n1")  # of the stand-in
 CASES = list(product(LOSSES, DISTURBANCES, (False, True)))

@@ -7,9 +7,9 @@ from itertools import cycle
 from flip.monitoring import impairments
 from flip.simulation.machine import Machine
 from flip.wire.impairments import Defects
-from tests.cluster.test_move import NOT_SERVED, CommandLineCase
-from tests.cluster.test_unit_watch import UNIT
-from tests.cluster.test_unit_watch import description as with_unit
+from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase
+from tests.cluster.unit_watch_case import UNIT
+from tests.cluster.unit_watch_case import description as with_unit
 
 COMMANDS = ("drain --wait", "move ip n1")
 HOUR = 3_600_000

@@ -6,22 +6,14 @@ from flip.control.commands import commands
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.convergence import state_hook_mismatches
 from tests.cluster.case import DETECTION, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
+from tests.cluster.state_hooks import alarms, reconfigure
 
 HOOKS = {"on_acquire": "acquire", "on_release": "release"}
-
-
-def alarms(machine):
-    return {alarm.code: alarm.message for alarm in machine.running_node.parts.alarms.active()}
 
 
 def drain(machine):
     machine.running_node.parts.reconciler.failback.drain(("ip",))
     machine.world.fault(f"drain of {machine.id}")
-
-
-def reconfigure(world, description):
-    for id in world.machines:
-        world.reload(id, world.configure(description))
 
 
 class StateHookTests(ClusterTestCase):

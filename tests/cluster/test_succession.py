@@ -9,7 +9,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.method import Method
 from tests.cluster import change_sequences
 from tests.cluster.case import larger
-from tests.cluster.test_verdict import VerdictCase, codes
+from tests.cluster.verdict_case import VerdictCase, codes
 from tests.samples import sampled
 
 HOOK = 2.0  # seconds; within `hook_timeout` also for a group of two

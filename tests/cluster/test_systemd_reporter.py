@@ -7,26 +7,8 @@ from hamcrest import assert_that, close_to, contains_string, empty, equal_to, ha
 from flip.monitoring.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
 from flip.wire.messages import Status
 from tests.cluster.case import ALL_ACTIVE, SETTLING, ClusterTestCase, holdings, larger, system
+from tests.cluster.recorders import RecordingLink
 from tests.samples import sampled
-
-
-class RecordingLink:
-    """Stands in for `SystemdLink`."""
-
-    enabled = True
-    watchdog = 15.0
-
-    def __init__(self):
-        self.messages = []
-        self.error = None
-
-    def notify(self, **fields):
-        if self.error is None:
-            self.messages.append(fields)
-        return self.error
-
-    def values(self, name):
-        return [fields[name] for fields in self.messages if name in fields]
 
 
 class ReporterTests(ClusterTestCase):

@@ -3,8 +3,7 @@
 from hamcrest import assert_that, close_to, contains_string, has_entries, has_item
 
 from tests.cluster.case import holdings
-from tests.cluster.test_check_delays import DelayCase
-from tests.cluster.test_penalties import QUIET, TIMING
+from tests.cluster.penalty_case import QUIET, TIMING, DelayCase
 
 STRICT = {"name": "web", "tcp": "127.0.0.1:80", **TIMING}
 TOLERANT = STRICT | {"timeout_penalty": 20}

@@ -8,7 +8,7 @@ from flip.monitoring.unit_restarts import WINDOW
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from tests.cluster.test_unit_watch import UNIT, UnitWatchCase
+from tests.cluster.unit_watch_case import UNIT, UnitWatchCase
 
 
 class RestartTests(UnitWatchCase):

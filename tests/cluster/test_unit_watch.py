@@ -3,11 +3,9 @@
 from io import StringIO
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_key, is_not
-from twisted.internet.defer import Deferred
 
 from flip.cli.inspection.status import show_addresses
 from flip.cli.page import Page
-from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
@@ -15,46 +13,8 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.host import SimulatedHost
 from flip.simulation.services import UnitState
 from flip.units.findings import Survey, UnitFault
-from tests.cluster.case import holdings, larger
-from tests.reconfiguration.case import ReconfigurationCase, with_system
-
-UNIT = "db.service"
-
-
-def description(**settings):
-    file = larger(3, 1)
-    system = {"type": "failover", "data": ["d0"], "units": [UNIT], **settings}
-    return file | {"cluster": {"system": {"ip": system}}}
-
-
-class UnitWatchCase(ReconfigurationCase):
-    def serving(self, **settings):
-        """Start a cluster without invariants, which know nothing of faulty and stray units."""
-        self.begin(self.unchecked(description(**settings)), description(**settings))
-        self.world.run_until(lambda: self.owners() == ["n0"], 60)
-        return self.world
-
-    def owners(self):
-        return [id for id, held in holdings(self.world).items() if held]
-
-    def problems(self, id):
-        return [one.code for one in find_problems(status(self.node(id).parts))]
-
-    def changes(self):
-        return sum(machine.services[UNIT].changes for machine in self.world.machines.values())
-
-    def delay_surveys(self, id):
-        """Make a node's later runs wait 3 s for each survey."""
-        real, machine = SimulatedHost.units, self.world[id]
-
-        def units(host, *arguments):
-            if host._machine is not machine:
-                return real(host, *arguments)
-            late = Deferred().addCallback(lambda _: real(host, *arguments))
-            machine.clock.after(3, lambda: late.callback(None) or True)
-            return late
-
-        self.patch(SimulatedHost, "units", units)
+from tests.cluster.unit_watch_case import UNIT, UnitWatchCase, description
+from tests.reconfiguration.case import with_system
 
 
 class FaultTests(UnitWatchCase):

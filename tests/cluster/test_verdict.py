@@ -11,11 +11,10 @@ from flip.monitoring.ownership import where
 from flip.monitoring.status import availability, status
 from flip.monitoring.verdict import ADD_VOTE
 from flip.simulation.distributions import Uniform
-from flip.simulation.faults import read, schedule_faults
 from flip.simulation.method import Method
-from flip.simulation.world import World
 from tests.cluster import stable_states
-from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
+from tests.cluster.case import ONE, TWO, larger, system
+from tests.cluster.verdict_case import VerdictCase, codes, troubles
 from tests.samples import sampled
 
 PAIR = larger(2, 2, witness={"ping": ["10.0.0.254"]})
@@ -44,47 +43,12 @@ def vip_trio(**config):
     return description
 
 
-def troubles(world, id):
-    return status(world[id].running_node.parts)["troubles"]
-
-
-def codes(world, id, severity=None):
-    return {one["code"] for one in troubles(world, id) if severity in (None, one["severity"])}
-
-
 def data(world, id):
     return status(world[id].running_node.parts)["data"]["ip"]
 
 
 def text(world, id, code):
     return next(one["text"] for one in troubles(world, id) if one["code"] == code)
-
-
-class VerdictCase(ClusterTestCase):
-    def healthy(self, description, seed=1, **files):
-        """Return a cluster in which every node reports OK."""
-        world = World(description, seed, files)
-        self.addCleanup(world.close)
-        if files:
-            world.agree(description)
-        world.start()
-        for _ in range(120):
-            world.run(1)
-            if not any(codes(world, id) for id in world.machines):
-                return world
-        raise AssertionError({id: troubles(world, id) for id in world.machines})
-
-    def inject(self, world, *faults):
-        schedule_faults(world, [read(f"{fault}@{world.now + 0.01:.2f}") for fault in faults])
-
-    def watch(self, world, seconds, severity=None):
-        """Return every code that a running node reports during a period."""
-        seen = set()
-        for _ in range(int(seconds * 5)):
-            world.run(0.2)
-            for machine in world.machines.values():
-                seen |= codes(world, machine.id, severity) if machine.running else set()
-        return seen
 
 
 class PropertyTests(VerdictCase):

@@ -10,7 +10,7 @@ from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.world import World
 from tests.cluster.case import ONE, SETTLING, TWO, ClusterTestCase, is_converged, system
-from tests.cluster.test_restart import Changes
+from tests.cluster.recorders import Changes
 
 MAC, OTHER = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
 

@@ -19,7 +19,7 @@ from flip.simulation.invariants import NoNeedlessMove, Served
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.proofs import OwnerRank
 from tests.cluster.case import DETECTION, SETTLING, ClusterTestCase, holdings, is_converged
-from tests.cluster.test_muting import Announcements
+from tests.cluster.recorders import Announcements
 from tests.kernel.fake import on
 from tests.samples import sampled
 

@@ -10,6 +10,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import Config, load, loading
+from flip.config.parsing.document import UnparsableDocument, parse
 from flip.errors import ConfigError
 
 # The README's example, with a key, an interface and addresses that cause no warning.
@@ -70,3 +71,12 @@ class ConfigurationCase(SynchronousTestCase):
     def warnings(self) -> list[str]:
         """Return the warnings that loading the description reports."""
         return [str(warning) for warning in self.load().warnings]
+
+
+def problem_in(content: bytes | str) -> str:
+    """Return the parse error, or an empty string if the content parses."""
+    try:
+        parse(content if isinstance(content, bytes) else content.encode())
+    except UnparsableDocument as error:
+        return str(error.problem)
+    return ""

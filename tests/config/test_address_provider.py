@@ -3,38 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
-from hamcrest import assert_that, contains_inanyorder, empty, equal_to, none
+from hamcrest import assert_that, empty, equal_to, none
 
 import flip
 from flip.config import load
 from flip.config.values import Addressing
-from tests.config.case import ENVIRON, ConfigurationCase
+from tests.config.case import ENVIRON
+from tests.config.provider_case import PLACE, ProviderCase
 
 EXAMPLE = Path(flip.__file__).parent.parent / "etc" / "addresses.json"
-PLACE = "cluster.system.ip"
-
-
-class ProviderCase(ConfigurationCase):
-    """The system "ip" uses the address provider."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.system: dict[str, Any] = self.systems["ip"]
-        del self.system["alive"], self.system["down"]
-        self.system |= {"provider": "address", "config": {"interface": "lo"}}
-        self.config: dict[str, Any] = self.system["config"]
-
-    def expect(self, *problems: str) -> None:
-        """Assert that the file has exactly these errors."""
-        assert_that(self.problems(), contains_inanyorder(*problems))
-
-    def addressing(self) -> Addressing:
-        """Return the system's parsed provider settings."""
-        addressing = self.load().systems["ip"].addressing
-        assert addressing is not None
-        return addressing
 
 
 class ValueTests(ProviderCase):

@@ -14,17 +14,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.parsing.document import MAX_SIZE, UnparsableDocument, parse, read
+from tests.config.case import problem_in
 from tests.config.strategies import anything
 from tests.samples import examples
-
-
-def problem_in(content: bytes | str) -> str:
-    """Return the parse error, or an empty string if the content parses."""
-    try:
-        parse(content if isinstance(content, bytes) else content.encode())
-    except UnparsableDocument as error:
-        return str(error.problem)
-    return ""
 
 
 def faults_in(text: str) -> list[str]:

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.sections.route_syntax import READERS, ROUTE, RULE, unsupported
 from flip.config.sections.routes import extensions, outliving
-from tests.config.test_routes import RouteCase
+from tests.config.provider_case import RouteCase
 
 VALUES = "default default6 all inet inet6 lock type 0 7 0x 1/0 / 10.0.0.1 10.0.0.0/8 ::/0 ::1 ² a"
 

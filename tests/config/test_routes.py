@@ -8,32 +8,7 @@ from hamcrest import assert_that, contains_exactly, empty, equal_to, has_entries
 
 from flip.config.sections.routes import former, outliving
 from flip.config.values import RouteOrRule
-from tests.config.test_address_provider import PLACE, ProviderCase
-
-DATA = ["192.0.2.10", "FD00:0::10", {"id": "192.0.2.11/24", "config": {"interface": "eth1"}}]
-
-
-class RouteCase(ProviderCase):
-    """The system "ip" has addresses on two interfaces."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.system["data"] = DATA
-        self.config["interface"] = "eth0"
-
-    def read(self, setting: str, text: str) -> RouteOrRule:
-        """Return a valid route or rule as parsed."""
-        self.config[setting] = [text]
-        (found,) = self.addressing().routes_and_rules
-        return found
-
-    def error(self, setting: str, text: str) -> str:
-        """Return the error for an invalid route or rule."""
-        self.config[setting] = [text]
-        (problem,) = self.problems()
-        begin = f'{PLACE}.config.{setting}[0]: "{text}": '
-        assert_that(problem[: len(begin)], equal_to(begin))
-        return problem[len(begin) :]
+from tests.config.provider_case import DATA, PLACE, RouteCase
 
 
 class ValidRouteTests(RouteCase):

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.config.test_document import problem_in
+from tests.config.case import problem_in
 from tests.matchers import is_not
 
 # The input, the reported line and column, and part of the hint.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import all_of, assert_that, contains_exactly, contains_string, starts_with
 
-from tests.config.test_address_provider import PLACE, ProviderCase
+from tests.config.provider_case import PLACE, ProviderCase
 
 MAC, OTHER = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
 

@@ -12,8 +12,8 @@ from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStor
 from flip.consensus.paxos import Paxos, PaxosNode
 from flip.consensus.proposer import Members, Proposer
 from flip.wire.messages import ConsensusRequest, RequestType
-from tests.consensus import test_paxos
 from tests.consensus.fakes import JsonRevisions, NumberedRevisions
+from tests.consensus.world import World
 from tests.interfaces import verify
 
 
@@ -23,7 +23,7 @@ class FakeTests(SynchronousTestCase):
         verify(NumberedRevisions(), RevisionFormat)
 
     def test_world_implements_paxos_node(self):
-        verify(test_paxos.World(1, 3), PaxosNode)
+        verify(World(1, 3), PaxosNode)
 
 
 class ReleasedConstructorTests(SynchronousTestCase):

@@ -14,7 +14,7 @@ from flip.consensus.service import next_step
 from flip.consensus.successors import with_file, with_member
 from flip.membership.roster import Roster
 from flip.wire.messages import Record, Status, Update
-from tests.consensus.test_successors import FILE
+from tests.consensus.files import FILE
 
 
 class NewcomerTests(SynchronousTestCase):

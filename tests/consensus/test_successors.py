@@ -9,16 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.consensus.revision import encode, first
 from flip.consensus.successors import with_member, with_shares
-
-DATA = [f"d{n}" for n in range(12)]
-SERVERS = {
-    id: {"ip": f"10.0.0.{n}", "port": 2200, "systems": ["web"]} for n, id in enumerate("abcd", 1)
-}
-FILE = {
-    "key": "secret",
-    "servers": SERVERS,
-    "cluster": {"system": {"web": {"type": "shard", "data": DATA}}},
-}
+from tests.consensus.files import DATA, FILE
 
 
 class NewcomerTests(SynchronousTestCase):

@@ -2,24 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from hamcrest import assert_that, calling, contains_string, equal_to, has_entries, raises
-from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
-from flip.control.commands import commands
 from flip.errors import BadRequest, CannotRelease
 from flip.simulation.world import World
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
-
-
-def ask(world: World, id: str, command: str, **request: Any) -> Any:
-    """Run a control command on a node and return its result."""
-    node = world[id].node
-    assert node is not None
-    parts = node.parts
-    return commands(lambda: parts, Deferred)[command](request)
+from tests.control.requests import ask
 
 
 class CommandTests(ClusterTestCase):

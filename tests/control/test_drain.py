@@ -9,7 +9,7 @@ from hamcrest import assert_that, calling, contains_string, equal_to, has_entrie
 from flip.errors import BadRequest
 from flip.simulation.world import World
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
-from tests.control.test_commands import ask
+from tests.control.requests import ask
 
 DRAINED = {"flip": {ONE, TWO}, "flip1": set[str](), "flip2": set[str]()}
 

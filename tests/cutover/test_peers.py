@@ -6,32 +6,9 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cutover.peers import CutoverPeers, CutoverState
+from tests.cutover.fakes import MemorySocket
 
 IPS = {"a": "10.0.0.1", "b": "10.0.0.2"}
-
-
-class MemorySocket:
-    """Records what is sent, and returns what the test has queued."""
-
-    def __init__(self, family, kind):
-        self.sent, self.queue = [], []
-
-    def setblocking(self, blocking):
-        pass
-
-    def close(self):
-        pass
-
-    def bind(self, address):
-        pass
-
-    def sendto(self, datagram, address):
-        self.sent.append(datagram)
-
-    def recv(self, size):
-        if not self.queue:
-            raise BlockingIOError
-        return self.queue.pop(0)
 
 
 def command(id, keys=("key",)):

@@ -7,32 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cutover.uplinks import LoopbackCopy, only_sources, yielding
 from flip.errors import CutoverFailed
-from flip.kernel.blocking import table_of
 from flip.kernel.interface import Address
 from flip.kernel.netlink.rtnetlink import (
     DELETE_ADDRESS,
-    LOOPBACK,
     NEW_ADDRESS,
-    AddressMessage,
-    LinkMessage,
     RequestResult,
 )
-
-MAC = b"\2\0\0\0\0\1"
-LINKS = [
-    LinkMessage(1, "lo", bytes(6), LOOPBACK, 772, None),
-    LinkMessage(2, "eth0", MAC, 0, 1, None),
-    LinkMessage(3, "eth1", MAC, 0, 1, None),
-    LinkMessage(4, "vrrp.1", b"\0\0\x5e\0\1\1", 0, 1, None, lower=2),
-]
-OWN, SHARED = Address("eth0", "10.0.0.1", 24), Address("lo", "10.9.0.1", 32)
-VIP, VIP6 = Address("eth1", "198.51.100.10", 32), Address("eth1", "2001:db8::10", 128)
-
-
-def host(*addresses):
-    numbers = {link.name: link.number for link in LINKS}
-    news = (AddressMessage(numbers[on], *rest, 0, None, on, False) for on, *rest in addresses)
-    return table_of(LINKS, news)
+from tests.cutover.fakes import OWN, SHARED, VIP, VIP6, host
 
 
 class Kernel:

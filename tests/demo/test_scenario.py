@@ -10,33 +10,11 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo import scenario
-from flip.demo.scenario import DATA, IDS, Observation, Row
+from flip.demo.scenario import DATA, IDS, Observation
+from tests.demo.records import perfect
 from tests.matchers import contains_exactly, has_item
 
 EXAMPLE = Path(__file__).resolve().parent.parent.parent / "etc" / "flip.json"
-
-
-def perfect(row: Row) -> Observation:
-    """Return the observation that matches a row exactly."""
-    members = {
-        id: {
-            "state": "down" if held is None else "alive",
-            "systems": {"ip": {"held": sorted(held or ())}},
-        }
-        for id, held in row.holds.items()
-    }
-    statuses: dict[str, Any] = {
-        id: None
-        if held is None
-        else {
-            "in_touch": row.connected,
-            "settled": row.connected,
-            "systems": {} if id in scenario.ARBITERS else {"ip": {"held": sorted(held)}},
-            "members": json.loads(json.dumps(members)),
-        }
-        for id, held in row.holds.items()
-    }
-    return Observation(statuses, {id: held or frozenset() for id, held in row.holds.items()})
 
 
 def status(seen: Observation, id: str) -> dict[str, Any]:

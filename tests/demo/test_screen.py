@@ -17,7 +17,7 @@ from flip.cli.evaluation.demo import Screen
 from flip.demo import scenario, session
 from flip.demo.session import DemoOutcome
 from flip.demo.steps import DemoEvent
-from tests.demo.test_scenario import perfect
+from tests.demo.records import perfect
 from tests.matchers import is_not
 
 

@@ -15,7 +15,7 @@ from flip.demo.records import HookRun
 from flip.demo.scenario import IDS, Observation, Row
 from flip.demo.steps import QUIET, ROW_LIMIT, DemoEvent, ScenarioRunner
 from flip.errors import DemoFailed
-from tests.demo.test_scenario import perfect
+from tests.demo.records import perfect
 from tests.matchers import has_item, not_
 
 SECOND = 1_000_000_000  # nanoseconds

@@ -7,7 +7,7 @@ from hamcrest import assert_that, contains_string
 
 from flip.consensus.acceptor_store import AGREEMENT
 from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
-from tests.end_to_end.test_upgrade import ReleaseTestCase
+from tests.end_to_end.release_case import ReleaseTestCase
 
 ADDED = "192.168.1.1"
 

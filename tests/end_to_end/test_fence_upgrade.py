@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item, no
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import DATA, ExclusiveCluster, now
-from tests.end_to_end.test_upgrade import ReleaseTestCase
+from tests.end_to_end.release_case import ReleaseTestCase
 from tests.required import require
 from tests.watchdog.stand_in import ITCO, StandIn
 

@@ -6,7 +6,7 @@ from flip.demo.records import overlaps
 from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
 from tests import phrases
 from tests.end_to_end.case import LONG_TIMEOUT
-from tests.end_to_end.test_upgrade import ReleaseTestCase
+from tests.end_to_end.release_case import ReleaseTestCase
 
 OLD_SERVER, NEW_SERVER, ARBITER = IDS
 

@@ -1,7 +1,6 @@
 """Runs the examples of docs/reference/python.md against the node that the last one embeds."""
 
 import json
-import re
 import signal
 import subprocess
 import sys
@@ -13,16 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control.client import request
 from flip.errors import ControlUnavailable
+from tests.end_to_end.python_examples import PAGE, example
 from tests.launcher import BIN, FOREGROUND, Process, tail
 from tests.ports import free_ports
 from tests.waiting import LIMIT, wait_until
-
-PAGE = Path(__file__).parents[2] / "docs" / "reference" / "python.md"
-
-
-def example(language):
-    (text,) = re.findall(rf"^```{language}\n(.*?)^```$", PAGE.read_text(), re.M | re.S)
-    return text
 
 
 class PythonApiTests(SynchronousTestCase):

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control.client import request
 from flip.errors import ControlUnavailable, RequestRefused
-from tests.end_to_end.test_python_api import example
+from tests.end_to_end.python_examples import example
 from tests.launcher import BIN, FOREGROUND, Process, tail
 from tests.ports import free_ports
 from tests.waiting import LIMIT, wait_until

@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to, has_item, string_contains_in_
 from flip.demo.scenario import IDS, SYSTEM
 from tests import phrases
 from tests.end_to_end.exclusive import DATA, ExclusiveCluster, overlaps
-from tests.end_to_end.test_upgrade import FORCE, ReleaseTestCase
+from tests.end_to_end.release_case import FORCE, ReleaseTestCase
 from tests.required import require
 from tests.watchdog.stand_in import StandIn
 

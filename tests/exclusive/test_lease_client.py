@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
 from hamcrest import (
@@ -15,7 +15,6 @@ from hamcrest import (
     less_than,
     matches_regexp,
 )
-from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -24,8 +23,8 @@ from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.lease import NOTICE, LeaseTerms, claims_hash
 from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.lease_permit import LeasePermit
-from flip.guard.interface import Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
-from flip.programs.call import Hook, HookCall, HookResult
+from flip.guard.interface import ForcedRelease, ReleaseStage
+from flip.programs.call import Hook, HookCall
 from flip.wire.messages import (
     AllGranted,
     ClaimNumber,
@@ -38,50 +37,13 @@ from flip.wire.messages import (
     encode,
 )
 from tests.configuration import config, system
+from tests.guard.fakes import FakeGuard
 from tests.matchers import has_item
 from tests.reconciler.fakes import NOON, Wire
 
 DOWN = HookCall(Hook("down", ("/hooks/down",)), "down", "ip", "a", "{}", "me", 1.0, ("a",))
 FIRST, SECOND = ClaimNumber(100, 1), ClaimNumber(100, 2)
 Kind = TypeVar("Kind", bound=GrantMessage)
-
-
-class FakeGuard:
-    """A lease watchdog that only records its calls."""
-
-    fencing = None
-
-    def __init__(self) -> None:
-        self.deadlines: dict[Point, float] = {}
-        self.disarmed: list[Point] = []
-        self.killed: list[Point] = []
-        self.observers: list[Callable[[ForcedRelease], None]] = []
-        self.condition = GuardHealth(1, True, 0, 0, None)
-
-    def run(self, call: HookCall) -> Deferred[HookResult]:
-        raise AssertionError("no hook runs in these tests")
-
-    def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
-        assert deadlines
-        self.deadlines.update({point: deadline.at for point, deadline in deadlines.items()})
-
-    def disarm(self, points: Iterable[Point]) -> None:
-        self.disarmed += points
-
-    def kill(self, point: Point) -> None:
-        self.killed.append(point)
-
-    def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
-        self.observers.append(observer)
-
-    def on_trouble(self, observer: Callable[[str | None], None]) -> None: ...
-
-    def on_absence(self, observer: Callable[[bool], None]) -> None: ...
-
-    def start(self) -> None: ...
-
-    def stop(self) -> Deferred[None]:
-        return succeed(None)
 
 
 class LeaseClientTestCase(SynchronousTestCase):

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from flip.exclusive.lease import claims_hash, kept, voters_hash
 from flip.wire.messages import GrantRenewal
 from tests.configuration import system
-from tests.exclusive.test_voter import ONE, VOTERS, Disk, VoterTestCase
+from tests.exclusive.voter_case import ONE, VOTERS, Disk, VoterTestCase
 from tests.samples import examples
 
 LONG, SHORT = 5.0, 2.0

@@ -7,7 +7,7 @@ from flip.exclusive.lease import kept, voters_hash
 from flip.exclusive.voter import Voter
 from flip.wire.messages import GrantRequest
 from tests.configuration import config, system
-from tests.exclusive.test_voter import ONE, TWO, VOTERS, Disk
+from tests.exclusive.voter_case import ONE, TWO, VOTERS, Disk
 
 LEASE = 12.0
 SERVERS = {"me": [], "flip1": ["ip"], "flip2": ["ip"]}

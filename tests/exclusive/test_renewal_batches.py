@@ -7,7 +7,7 @@ import random
 from hamcrest import assert_that, equal_to, has_length
 
 from flip.exclusive.renewal_batches import NEVER, RenewalBatches
-from tests.exclusive.test_claimant import FIRST, SECOND, TERMS, VOTERS, ClaimantTestCase
+from tests.exclusive.claimant_case import FIRST, SECOND, TERMS, VOTERS, ClaimantTestCase
 
 DATA = "abc"
 

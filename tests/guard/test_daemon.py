@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from hamcrest import assert_that, empty, equal_to, has_length, less_than
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -23,10 +23,8 @@ from flip.guard.messages import (
     Begin,
     Disarm,
     Ended,
-    GuardPing,
     GuardPong,
     Kill,
-    Order,
     Report,
     Run,
     Started,
@@ -35,53 +33,8 @@ from flip.guard.takeover import OrphanedHook
 from flip.programs.call import HookCall, HookResult
 from tests import phrases
 from tests.configuration import config, system
+from tests.guard.fakes import FakeLink
 from tests.guard.harness import A, B, FakeLock, call
-
-
-class FakeLink:
-    """A link to a guard that the test controls.
-
-    :ivar orders: the orders received, except pings.
-    """
-
-    def __init__(self, received: Callable[[Report], None], lost: Callable[[], None]) -> None:
-        self.pid = 7
-        self.report = received
-        self.die = lost
-        self.orders: list[Order] = []
-        self.pings: list[int] = []
-        self.answers = True
-        self.closed = self.killed = False
-        self.groups: list[int] = []
-
-    def send(self, order: Order) -> None:
-        if isinstance(order, GuardPing):
-            self.pings.append(order.number)
-        else:
-            self.orders.append(order)
-
-    def pong(self) -> None:
-        """Answer every ping."""
-        while self.pings:
-            self.report(GuardPong(self.pings.pop(0)))
-
-    def take_orders(self) -> list[Order]:
-        """Answer all pings and return the orders since the last call."""
-        orders, self.orders = self.orders, []
-        self.pong()
-        return orders
-
-    def close(self) -> Deferred[None]:
-        self.closed = True
-        return succeed(None)
-
-    def kill(self) -> None:
-        """Record the kill; the test reports the exit with `die`."""
-        assert not self.killed
-        self.killed = True
-
-    def kill_group(self, pid: int) -> None:
-        self.groups.append(pid)
 
 
 class RemoteGuardTestCase(SynchronousTestCase):

@@ -7,10 +7,9 @@ from flip.guard.handle import GuardLink
 from flip.guard.interface import Guard
 from flip.guard.running import HookStarter
 from flip.guard.takeover import TakeoverLock
-from tests.exclusive.test_lease_client import FakeGuard
-from tests.exclusive.test_voter import Disk
+from tests.exclusive.voter_case import Disk
+from tests.guard.fakes import FakeGuard, FakeLink
 from tests.guard.harness import FakeHooks, FakeLock
-from tests.guard.test_daemon import FakeLink
 from tests.interfaces import verify
 
 

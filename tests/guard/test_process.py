@@ -35,7 +35,7 @@ from flip.guard.messages import (
 from flip.guard.running import PASSED
 from flip.programs.call import Hook, HookCall
 from tests import phrases
-from tests.programs.test_protection import protect
+from tests.programs.protection import protect
 from tests.waiting import LIMIT, wait_until
 
 PROGRAM = str(Path(flip.guard.__file__).parent)

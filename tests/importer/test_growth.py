@@ -12,8 +12,8 @@ from flip.importer.keepalived.conversion import convert
 from flip.importer.keepalived.health import MAX_TRACKERS
 from flip.importer.script_review import lost_failovers
 from flip.importer.source import ImportRefused
+from tests.importer.case import PAIR, instance
 from tests.importer.files import FileTestCase
-from tests.importer.test_keepalived import PAIR, instance
 
 SIZE = 100
 FLAGS = ["--node", "a=198.18.0.1", "--node", "b=198.18.0.2", "--witness", "198.18.0.254"]

@@ -4,8 +4,8 @@ from hamcrest import assert_that, equal_to
 
 from flip.importer.keepalived import corrections
 from flip.importer.keepalived.installed import read_installed
+from tests.importer.case import instance
 from tests.importer.files import FileTestCase
-from tests.importer.test_keepalived import instance
 
 
 class InstalledTests(FileTestCase):

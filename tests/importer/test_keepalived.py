@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-from pathlib import Path
 
 from hamcrest import (
     assert_that,
@@ -17,27 +16,9 @@ from hamcrest import (
     has_key,
     not_,
 )
-from twisted.trial.unittest import SynchronousTestCase
 
-from flip.importer import report
-from flip.importer.keepalived.conversion import convert
 from flip.importer.model import ImportOptions
-from flip.importer.source import ImportRefused
-
-NODES = {"a": "192.0.2.1", "b": "192.0.2.2"}
-WITNESS = ("192.0.2.254",)
-PAIR = ImportOptions(NODES, WITNESS)
-SCRIPT = "vrrp_script chk {;script /bin/true;};"
-
-
-def instance(lines="", *, name="V", router=1, vips="192.0.2.10", interface="eth0"):
-    """Return an instance. Here and in all files, a semicolon stands for a line break."""
-    start = f"vrrp_instance {name} {{;interface {interface};virtual_router_id {router}"
-    return f"{start};virtual_ipaddress {{;{vips};}};{lines};}};"
-
-
-def halves(lines="", *, top="", a="priority 110", b="priority 100", **options):
-    return [top + instance(f"{own};{lines}", **options) for own in (a, b)]
+from tests.importer.case import NODES, SCRIPT, WITNESS, ConversionCase, halves, instance
 
 
 def weighted(*weights, **options):
@@ -52,34 +33,6 @@ def grouped(lines, shared=""):
     second = halves(lines, name="W", router=2, vips="192.0.2.11")
     first = halves(top=f"{SCRIPT}vrrp_sync_group G {{;group {{;V;W;}};{shared};}};")
     return [one + other for one, other in zip(first, second, strict=True)]
-
-
-class ConversionCase(SynchronousTestCase):
-    def convert(self, *texts, options=PAIR):
-        self.directory = Path(self.mktemp())
-        self.directory.mkdir()
-        paths = [self.directory / f"{name}.conf" for name in "abc"[: len(texts)]]
-        for path, text in zip(paths, texts, strict=True):
-            path.write_text(text.replace(";", "\n"))
-        self.result = convert([*map(str, paths)], options)
-        self.report = self.plain(report.full(self.result))
-        return self.result
-
-    def plain(self, text):
-        return " ".join(text.replace(f"{self.directory}/", "").split())
-
-    def system(self, *texts, options=PAIR):
-        (self.only,) = self.convert(*texts, options=options).systems.values()
-        return self.only.settings
-
-    def refusal(self, *texts, options=PAIR):
-        return self.plain(
-            str(self.assertRaises(ImportRefused, self.convert, *texts, options=options))
-        )
-
-    def assert_reported(self, *parts):
-        for part in parts:
-            assert_that(self.report, contains_string(part))
 
 
 class ElectionTests(ConversionCase):

@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries, has_ke
 
 from flip.importer.keepalived import corrections
 from flip.importer.model import ImportOptions
-from tests.importer.test_keepalived import NODES, PAIR, SCRIPT, ConversionCase, halves, instance
+from tests.importer.case import NODES, PAIR, SCRIPT, ConversionCase, halves, instance
 
 ON_NODE = replace(PAIR, here="a")
 

@@ -2,37 +2,7 @@
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries, has_key, not_
 
-from tests.importer.test_keepalived import ConversionCase, instance
-
-# Entries as a file has them, and as keepalived installs them on eth0, which is in 10.77.0.0/24 and
-# fd77::/64. tests/network/test_import_routes.py compares these with the real keepalived.
-INSTALLED = {
-    "routes": {
-        "10.1.0.0/16": None,
-        "10.2.0.0/16 via 10.9.9.9 onlink": None,
-        "10.3.0.0/16 via 0.0.0.0": None,
-        "fd01::/64 via fe80::5": None,
-        "10.4.0.0/16 dev eth0 lookup 5": None,
-        "10.5.0.0/16 dev eth0 scope universe": None,
-        "10.6.0.0/16 dev eth0 metric 0x10": None,
-        "10.7.0.0/16 blackhole table 5": None,
-        "to blackhole 10.8.0.0/16": None,
-        "inet6 default via fd77::5": None,
-        "10.9.0.0/255.255.0.0 dev eth0": "10.9.0.0 dev eth0",
-        "10.10.0.0/16 dev eth0 metric 010 table 010": "10.10.0.0/16 dev eth0 metric 010 table 8",
-        "inet to 10.11.0.0/16 dev eth0": "inet 10.11.0.0/16 dev eth0",
-        "fd02::/64 via inet6 fd77::5": "fd02::/64 via inet6 fd77::5 metric 1024",
-        "prepend blackhole 10.12.0.0/16 no_track": "blackhole 10.12.0.0/16",
-    },
-    "rules": {
-        "from 10.1.0.0/16 table 1 pref 5": None,
-        "from 10.2.0.0/16 unicast table 2": None,
-        "inet6 fwmark 3 table 3": None,
-        "fwmark 010/017 table 4 priority 010": "fwmark 8/15 table 4 priority 8",
-        "from 10.5.0.1/255.255.0.0 table 5": "from 10.5.0.1 table 5 priority 16384",
-        "fwmark 6 lookup 0x6 inet6": "fwmark 6 lookup 0x6 inet6 priority 16384",
-    },
-}
+from tests.importer.case import INSTALLED, ConversionCase, instance
 
 
 class RouteTests(ConversionCase):

@@ -13,7 +13,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries, has_ke
 
 from flip.importer.keepalived import corrections
 from flip.importer.keepalived.probes import probe
-from tests.importer.test_keepalived import PAIR, ConversionCase, halves, instance
+from tests.importer.case import PAIR, ConversionCase, halves, instance
 
 USERS, UNITS = replace(PAIR, script_users=True), replace(PAIR, units=True)
 START_STOP = 'notify_master "systemctl start web";notify_backup "/bin/systemctl stop web"'

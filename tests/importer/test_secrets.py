@@ -11,9 +11,8 @@ from flip.importer import report, vippy
 from flip.importer.keepalived import conversion
 from flip.importer.source import ImportRefused
 from flip.importer.syntax import parse
+from tests.importer.case import OPTIONS, PAIR, instance
 from tests.importer.files import FileTestCase, shape
-from tests.importer.test_keepalived import PAIR, instance
-from tests.importer.test_vippy import OPTIONS
 from tests.samples import examples
 
 # Two secrets differ only in what stands for MARK; the rest is syntax that might expose it.

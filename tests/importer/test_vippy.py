@@ -15,9 +15,9 @@ from hamcrest import (
 
 from flip.importer.model import Disposition, ImportOptions
 from flip.importer.vippy import convert
+from tests.importer.case import OPTIONS
 from tests.importer.files import FileTestCase
 
-OPTIONS = ImportOptions({"red": "10.0.0.1", "blue": "10.0.0.2"}, ("10.0.0.254",))
 EVERYTHING = """\
 // The edge cluster.
 { chat: '239.0.0.7:4000',

@@ -10,8 +10,8 @@ from hamcrest import assert_that, equal_to
 from tests.hosts import connections
 from tests.hosts.cluster import report
 from tests.hosts.traffic import Pings
+from tests.interop.cutover_case import CutoverCase
 from tests.interop.cutover_lab import CONNECTIONS, VIP, CutoverLab, ended
-from tests.interop.test_cutover import CutoverCase
 from tests.network.namespaces import Lan
 from tests.waiting import LIMIT, wait_until
 

@@ -4,8 +4,8 @@ import signal
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
+from tests.interop.cutover_case import CutoverCase
 from tests.interop.cutover_lab import MAC, VIP, Clients, CutoverLab, ended
-from tests.interop.test_cutover import CutoverCase
 from tests.waiting import wait_until
 
 

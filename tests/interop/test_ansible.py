@@ -10,14 +10,13 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, is_not
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.interop.inventory import HOST, KEY, NEW_KEY
 from tests.launcher import BIN, Process, node_command
 from tests.playbooks import failures, run_playbook
 from tests.ports import free_ports
 from tests.required import require
 from tests.waiting import wait_until
 
-KEY, NEW_KEY = "Zmlyc3Qga2V5IG9mIHRoZSBwbGF5Ym9vaw", "c2Vjb25kIGtleSBvZiB0aGUgcGxheWJvb2s"
-HOST = {"ansible_connection": "local", "ansible_python_interpreter": str(BIN / "python")}
 CONFIGURE = {"ansible.builtin.import_role": {"name": "flip", "tasks_from": "configure"}}
 
 

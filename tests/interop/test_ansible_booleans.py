@@ -7,7 +7,7 @@ from pathlib import Path
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.interop.test_ansible import HOST, KEY
+from tests.interop.inventory import HOST, KEY
 from tests.playbooks import failures, run_playbook
 from tests.required import require
 

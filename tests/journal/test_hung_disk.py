@@ -11,7 +11,7 @@ from flip.journal.journal import Journal
 from flip.journal.store import EVENTS_KEPT
 from flip.journal.writer import HUNG, MOST_CHANGES, OVERDUE, Background
 from flip.wire.messages import ClaimNumber
-from tests.journal.test_journal import ONE, TWO, JournalTestCase
+from tests.journal.case import ONE, TWO, JournalTestCase
 
 
 class HungDiskTests(JournalTestCase):

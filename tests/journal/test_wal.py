@@ -11,7 +11,7 @@ from shutil import copytree
 from hamcrest import assert_that, contains_string, equal_to
 
 from flip.journal.wal import FRAME, HEADER
-from tests.journal.test_journal import ONE, TWO, JournalTestCase
+from tests.journal.case import ONE, TWO, JournalTestCase
 
 LENGTH = FRAME + 4096
 BITS = 60  # the number of single-bit flips to test

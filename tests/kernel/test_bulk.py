@@ -10,7 +10,7 @@ from hamcrest import assert_that, equal_to
 from flip.kernel.addressing import plans
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from flip.kernel.netlink.rtnetlink import ACK
-from tests.kernel.test_changes import ChangesTestCase
+from tests.kernel.case import ChangesTestCase
 
 PLACES = [(2, bytes((10, 1, 0, n)), 32) for n in range(10)]
 ANCHOR = "127.128.0.1"

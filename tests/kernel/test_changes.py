@@ -6,14 +6,14 @@ import errno
 import struct
 from collections.abc import Sequence
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length, instance_of
-from twisted.trial.unittest import SynchronousTestCase
+from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 
 from flip.errors import AddressError
 from flip.kernel.addressing import plans
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
 from flip.kernel.netlink.exchange import ANSWER_LIMIT, ATTEMPTS
 from flip.kernel.netlink.rtnetlink import ACK, HOST, REQUEST
+from tests.kernel.case import ADDRESS, ADDRESS6, OTHER, PLACE, PLACE6, ChangesTestCase
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
     ERROR,
@@ -25,55 +25,11 @@ from tests.kernel.scripted import (
     NEW_ADDRESS,
     SET_LINK,
     Entry,
-    Harness,
     Interface,
     Place,
     message,
 )
 from tests.matchers import contains_exactly, has_item, has_items, has_properties, not_
-
-PLACE: Place = (2, b"\x0a\0\0\x01", 32)
-ADDRESS = Address("eth0", "10.0.0.1", 32)
-PLACE6: Place = (2, bytes.fromhex("fd000000000000000000000000000001"), 128)
-ADDRESS6 = Address("eth0", "fd00::1", 128)
-OTHER = Address("eth0", "10.0.0.2", 32)
-
-
-class ChangesTestCase(SynchronousTestCase):
-    """A started `LinuxKernel` over a scripted kernel."""
-
-    def setUp(self) -> None:
-        self.harness = Harness()
-        self.host = self.harness.host
-        self.kernel = self.harness.kernel
-        self.patch(plans, "promotes", lambda interface: True)
-        self.successResultOf(self.kernel.start())
-        self.host.requests.clear()
-        self.addCleanup(self.finish)
-
-    def finish(self) -> None:
-        """Stop the kernel layer, and check that no reader, timer or socket is left."""
-        self.kernel.stop()
-        self.harness.advance()
-        assert_that(self.harness.reactor.readers, empty())
-        assert_that(self.harness.reactor.getDelayedCalls(), empty())
-        unclosed = [s for socks in self.host.opened.values() for s in socks if not s.closed]
-        assert_that(unclosed, empty())
-
-    def apply(self, *changes: AddAddress | RemoveAddress) -> Sequence[AddressError | None]:
-        """Apply changes that need no waiting."""
-        return self.successResultOf(self.kernel.apply(changes))
-
-    def kinds(self) -> list[int]:
-        """Return the kinds of the requests, in order, except dumps of routes."""
-        return [kind for kind, _, _ in self.host.requests if kind != GET_ROUTE]
-
-    def one_error(self, change: AddAddress | RemoveAddress) -> AddressError:
-        """Apply a change that must fail, and return its error."""
-        (error,) = self.apply(change)
-        assert_that(error, instance_of(AddressError))
-        assert error is not None
-        return error
 
 
 class AddTests(ChangesTestCase):

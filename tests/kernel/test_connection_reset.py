@@ -11,9 +11,9 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from flip.kernel import connection_reset
 from flip.kernel.connections import MOST, TIME_WAIT, UNABLE
 from flip.kernel.interface import AddAddress, RemoveAddress
+from tests.kernel.case import ADDRESS, ADDRESS6, OTHER, PLACE, ChangesTestCase
 from tests.kernel.diagnosis import FIN_WAIT2, LISTEN
 from tests.kernel.scripted import DELETE_ADDRESS, DELETE_ROUTE, NEW_ADDRESS, parse
-from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, ChangesTestCase
 
 ONLY_REMOVAL = [DELETE_ADDRESS]
 

@@ -13,6 +13,7 @@ from flip.kernel.addressing import plans, renewing, subnet_routes
 from flip.kernel.blocking import BlockingRequests
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress, Renewal
 from flip.kernel.netlink.rtnetlink import one_link, read_new_link
+from tests.kernel.case import ADDRESS, ChangesTestCase
 from tests.kernel.scripted import (
     DELETE_ADDRESS,
     DELETE_ROUTE,
@@ -24,7 +25,6 @@ from tests.kernel.scripted import (
     attribute,
     parse,
 )
-from tests.kernel.test_changes import ADDRESS, ChangesTestCase
 from tests.matchers import has_items, not_
 
 VIP, SECOND = Address("eth0", "fd00::10", 64), Address("eth0", "fd00::11", 64)

@@ -12,26 +12,13 @@ from flip.kernel.host_settings import (
     obstacle,
     sharing_obstacle,
 )
-from flip.kernel.interface import Address, InterfaceVips, Macvlan
+from flip.kernel.interface import Address, InterfaceVips
 from tests.kernel.fake import ETH0
+from tests.kernel.host_settings import MACVLAN, host
 
-MACVLAN = Macvlan("eth0", bytes.fromhex("00005e000133"))
 OWN = [Address("eth0", "192.0.2.1", 24), Address("eth1", "198.51.100.1", 24)]
 ON_LINK, WIDE, ROUTED, APART = "192.0.2.10/32", "192.0.2.11/24", "198.51.100.9/32", "10.0.0.1/24"
 SIX, WIDE6, GATEWAY = "fd00::10/128", "fd00::11/64", "fe80::1/128"
-
-
-def host(settings):
-    """Return a reader of settings such as "4.all.arp_ignore=2". The others are 0."""
-    values = dict(one.split("=") for one in settings.split())
-
-    def read(version, interface, name):
-        value = values.get(
-            f"{version}.{interface}.{name}", None if interface == MACVLAN.name else 0
-        )
-        return None if value in (None, "") else int(value)
-
-    return read
 
 
 def addresses(*vips):

@@ -31,8 +31,8 @@ from flip.kernel.netlink.rtnetlink import (
     LinkMessage,
     RequestResult,
 )
+from tests.kernel.host_settings import MACVLAN, host
 from tests.kernel.scripted import MACS, Harness, Interface, attribute
-from tests.kernel.test_host_settings import MACVLAN, host
 
 NUMBER = 9
 FOUR, SIX = Address(MACVLAN.name, "192.0.2.10", 32), Address(MACVLAN.name, "fd00::10", 128)

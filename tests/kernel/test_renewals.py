@@ -11,8 +11,8 @@ from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from flip.kernel.netlink.exchange import ANSWER_LIMIT
 from flip.kernel.netlink.rtnetlink import ACK, REQUEST
+from tests.kernel.case import ADDRESS, ADDRESS6, OTHER, PLACE, PLACE6, ChangesTestCase
 from tests.kernel.scripted import ERROR, HEADER, NEW_ADDRESS, Entry, Interface, message
-from tests.kernel.test_changes import ADDRESS, ADDRESS6, OTHER, PLACE, PLACE6, ChangesTestCase
 from tests.matchers import not_
 from tests.sockets import FakeSocket
 

@@ -19,8 +19,8 @@ from hamcrest import (
 from flip.errors import AddressError
 from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import PROTOCOL
+from tests.kernel.case import ChangesTestCase
 from tests.kernel.scripted import DELETE_ROUTE, DELETE_RULE, NEW_ROUTE, NEW_RULE, parse
-from tests.kernel.test_changes import ChangesTestCase
 
 FOUR = Route("10.9.0.0/16", "eth0", "10.0.0.254", "10.0.0.1", table=1000)
 SIX = Route("::/0", "eth1", "fe80::1", "fd00::1", metric=1)

@@ -10,9 +10,9 @@ from flip.kernel.addressing.sources import PATIENCE, SourceRule
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.netlink.rtnetlink import HOST, UNIVERSE, AddressMessage, pack
 from flip.timers import Timers
+from tests.kernel.case import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase
 from tests.kernel.fake import ETH0
 from tests.kernel.scripted import NO_ARP, RUNNING, UP, Entry, Interface
-from tests.kernel.test_changes import ADDRESS, ADDRESS6, PLACE, PLACE6, ChangesTestCase
 
 OWN = [(2, pack("10.0.0.200"), 24), (2, pack("fd00::200"), 64)]
 SHARED = [(7, pack("10.9.0.1"), 32), (7, pack("fd09::1"), 128)]

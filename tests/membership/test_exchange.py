@@ -2,92 +2,12 @@
 
 from __future__ import annotations
 
-import random
-from typing import Any, cast
-
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_length, is_
 
-from flip.membership.datagram import GossipProtocol
-from flip.membership.exchange import MAX_INDIRECT_PROBES, Exchange
-from flip.membership.probe import TRIES, Probe
-from flip.membership.quorum import QuorumTracker
-from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq, Update
-from tests.membership.samples import ClockTestCase, record, roster
-
-TIMEOUT = 1.5
-
-
-class FakeProtocol:
-    """A gossip protocol that records the messages to be sent."""
-
-    def __init__(self) -> None:
-        self.answers: dict[Any, Any] = {}
-        self.messages: list[tuple[Any, ...]] = []
-
-    def ping(self, peer: str, nonce: int, response: int) -> None:
-        self.messages.append(("ping", peer, nonce))
-
-    def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
-        self.messages.append(("ack", peer, nonce, target, incarnation))
-
-    def ping_req(self, peer: str, nonce: int, target: str) -> None:
-        self.messages.append(("ping-req", peer, nonce, target))
-
-    def nack(self, peer: str, nonce: int) -> None:
-        self.messages.append(("nack", peer, nonce))
-
-    def pop(self) -> tuple[Any, ...]:
-        """Return the only message since the last call."""
-        (message,) = self.messages
-        self.messages.clear()
-        return message
-
-
-class ExchangeTestCase(ClockTestCase):
-    """Node a among five."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.roster = roster()
-        for member in self.roster:
-            self.roster.merge((Update(member.id, record(member.id)),), member.id)
-        self.quorum_tracker = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
-        self.sent = FakeProtocol()
-        self.asked_about: list[str] = []
-        self.signs: list[str] = []
-        self.acked: list[str] = []
-        self.keeps_up = True
-        self.exchange = Exchange(
-            self.clock,
-            random.Random(1),
-            cast(GossipProtocol, self.sent),
-            self.roster,
-            self.quorum_tracker,
-            TIMEOUT,
-            keeps_up=lambda: self.keeps_up,
-            asked_about=self.asked_about.append,
-            heard_from=self.signs.append,
-            acked=self.acked.append,
-        )
-        self.addCleanup(self.exchange.stop)
-        self.answered: list[Probe] = []
-
-    def probe(self, target: str = "b") -> Probe:
-        """Return a probe that only records whether it was answered."""
-        probe = Probe(
-            self.clock,
-            target,
-            5,
-            TIMEOUT,
-            ping=self.exchange.ping,
-            ask_others=lambda probe: None,
-            doubt=lambda probe: None,
-        )
-        self.patch(probe, "answered", lambda: self.answered.append(probe))
-        return probe
-
-    def receive(self, sender: str, message: Any) -> None:
-        self.sent.answers[type(message)](sender, message)
+from flip.membership.exchange import MAX_INDIRECT_PROBES
+from flip.membership.probe import TRIES
+from flip.wire.messages import Ack, Gossip, Nack, Ping, PingReq
+from tests.membership.exchange_case import TIMEOUT, ExchangeTestCase
 
 
 class PingTests(ExchangeTestCase):

@@ -17,9 +17,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.defer import CancelledError
 from twisted.internet.error import ConnectionDone
-from twisted.internet.protocol import Protocol
 from twisted.internet.task import Clock
-from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -36,42 +34,13 @@ from flip.membership.port import CS6
 from flip.membership.sync import CHUNK, LAST, MORE, TIME_LIMIT, SyncProtocol
 from flip.wire.messages import Ping, SyncMessage, SyncRequest, SyncResponse, Update, encode
 from flip.wire.seal import Opened, Seal, Transport
+from tests.membership.streams import Wire, framed, seal
 from tests.wire.samples import sync_messages
-
-MEMBERS = ("a", "b", "c")
-KEY = bytes(32)
-
-
-def seal(sender: str, boot: int = 1, key: bytes = KEY) -> Seal:
-    """Return a member's `Seal`."""
-    return Seal((key,), sender, boot, MEMBERS)
-
-
-def framed(packet: bytes) -> bytes:
-    """Prefix a packet with its length, as on TCP."""
-    return struct.pack(">I", len(packet)) + packet
 
 
 def large(size: int) -> SyncResponse:
     """Return a message of about `size` bytes."""
     return SyncResponse(1, 2, (Update("b", claims=bytes(size)),))
-
-
-class Wire(StringTransport):
-    """An in-memory transport that notifies its protocol when the connection is lost."""
-
-    aborting = False
-    protocol: Protocol | None = None
-
-    def abortConnection(self) -> None:
-        self.aborting = True
-        self.lose()
-
-    def lose(self, reason: Exception | None = None) -> None:
-        """End the connection."""
-        protocol, self.protocol = self.protocol, None
-        if protocol is not None:
-            protocol.connectionLost(Failure(reason or ConnectionDone()))
 
 
 class SyncProtocolTests(SynchronousTestCase):

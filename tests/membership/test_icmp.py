@@ -19,16 +19,11 @@ from flip.membership.icmp import (
     request,
     without_ip_header,
 )
+from tests.membership.echoes import answer
 
 NONCES = st.integers(0, 2**64 - 1)
 WORDS = st.integers(0, 2**16 - 1)
 KINDS = st.sampled_from((V4, V6))
-
-
-def answer(kind: Kind, packet: bytes) -> bytes:
-    """Return the reply to an echo request: the same packet with a different type."""
-    blank = bytes([kind.reply, 0, 0, 0]) + packet[4:]
-    return blank[:2] + struct.pack(">H", checksum(blank)) + blank[4:]
 
 
 class EchoTests(SynchronousTestCase):

@@ -8,10 +8,10 @@ from flip.membership.anti_entropy import Digests, StateExchanges
 from flip.membership.detector import ProbeTransport
 from flip.membership.witness import Echo
 from tests.interfaces import verify
-from tests.membership.test_anti_entropy import FakeDigests, FakeExchanges
-from tests.membership.test_detector import Network
-from tests.membership.test_frames import Wire
-from tests.membership.test_witness import FakeEcho
+from tests.membership.anti_entropy_case import FakeDigests, FakeExchanges
+from tests.membership.detector_case import Network
+from tests.membership.echoes import FakeEcho
+from tests.membership.streams import Wire
 
 
 class FakeTests(SynchronousTestCase):

@@ -18,7 +18,7 @@ from flip.errors import CannotPing
 from flip.membership import icmp
 from flip.membership.ping import BURST, IP_RECVERR, Pinger, PingSocket, complaint, open_ping_socket
 from flip.membership.port import CS6
-from tests.membership.test_icmp import answer
+from tests.membership.echoes import answer
 from tests.sockets import FakeSocket
 
 GATEWAY, GATEWAY6 = "10.0.0.254", "fd00::1"

@@ -6,7 +6,7 @@ from flip.membership.detector import HESITATION, STARTING
 from flip.membership.health import Health
 from flip.membership.probe import ENOUGH
 from flip.membership.quorum import STARTUP_GAP
-from tests.membership.test_detector import TIMEOUT, DetectorTestCase
+from tests.membership.detector_case import TIMEOUT, DetectorTestCase
 
 LARGE = ("a", *(f"n{number}" for number in range(12)))
 

@@ -54,7 +54,7 @@ from flip.wire.messages import (
 from flip.wire.seal import Seal, Transport
 from tests.matchers import not_
 from tests.membership.samples import record, roster, with_claims
-from tests.membership.test_frames import Wire, framed
+from tests.membership.streams import Wire, framed
 
 IDS = ("a", "b", "c")
 ADDRESSES = {id: (f"10.0.0.{at}", 2200) for at, id in enumerate(IDS, 1)}

@@ -7,34 +7,12 @@ import random
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, has_length
 from twisted.logger import capturedLogs, formatEvent
 
-from flip.membership.witness import PAUSE, Answered, Witnesses
+from flip.membership.witness import PAUSE, Witnesses
+from tests.membership.echoes import FakeEcho
 from tests.membership.samples import ClockTestCase
 
 INTERVAL, TIMEOUT = 0.5, 3.0
 ONE, TWO = "10.0.0.253", "10.0.0.254"
-
-
-class FakeEcho:
-    """Records the pings."""
-
-    def __init__(self) -> None:
-        self.answered: Answered | None = None
-        self.asked: list[tuple[str, int]] = []
-        self.stopped = False
-        self.trouble: str | None = None
-
-    def start(self, answered: Answered) -> None:
-        self.answered = answered
-
-    def ask(self, address: str, nonce: int) -> None:
-        self.asked.append((address, nonce))
-
-    def stop(self) -> None:
-        self.stopped = True
-
-    def answer(self, address: str, nonce: int) -> None:
-        assert self.answered is not None
-        self.answered(address, nonce)
 
 
 class WitnessTests(ClockTestCase):

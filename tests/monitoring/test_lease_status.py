@@ -22,7 +22,7 @@ from hamcrest import (
 from flip.simulation.world import Violation, World
 from tests.cluster.case import ONE, TWO, ClusterTestCase, system
 from tests.matchers import has_entries, has_item
-from tests.monitoring.test_status import alarm_codes, ask
+from tests.monitoring.statuses import alarm_codes, ask
 
 EXCLUSIVE = system(exclusive=True)
 WAIT = 5.0 * 1.05 / 0.95  # seconds for which a voter keeps a grant, or holds down

@@ -6,51 +6,23 @@ import json
 from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_length
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.errors import HookFailed
 from flip.journal.journal import EventDetails
 from flip.journal.store import NOTHING
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.notify import MOST_RUNNING, MOST_WAITING, STOP_TIMEOUT, Notifier
-from flip.programs.call import EventCall, Hook, HookResult
+from flip.programs.call import Hook
 from flip.programs.listing import ResourceListing
 from flip.programs.queue import DELAY
+from tests.monitoring.fakes import FakePrograms
 from tests.reconciler.fakes import open_journal
 
 MAIL, ROUTE = Hook("mail", ("/bin/mail",)), Hook("route", ("/bin/route",))
-
-
-class FakePrograms:
-    """Records notify calls, which run until the test ends them."""
-
-    def __init__(self) -> None:
-        self.delivered: list[tuple[str, str]] = []
-        self.calls: list[EventCall] = []
-        self.running: list[Deferred[HookResult]] = []
-        self.ended = False
-
-    def tell(self, call: EventCall) -> Deferred[HookResult]:
-        self.calls.append(call)
-        self.delivered.append((call.hook.name, call.variables["FLIP_TEXT"]))
-        self.running.append(Deferred())
-        return self.running[-1]
-
-    def end_all(self) -> Deferred[None]:
-        self.ended = True
-        return succeed(None)
-
-    def end(self, error: str | None = None) -> None:
-        """End the oldest running call, with a failure if `error` is given."""
-        done = self.running.pop(0)
-        if error is None:
-            done.callback(HookResult(0.1))
-        else:
-            done.errback(HookFailed(error))
 
 
 class NotifierTests(SynchronousTestCase):

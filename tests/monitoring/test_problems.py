@@ -18,10 +18,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
 from flip.monitoring.problems import Severity, find_problems, headline, severity
-from tests.cli.test_status import MEMBER, STATUS
+from tests.cli.statuses import MEMBER, STATUS
 from tests.cluster.case import ONE, TWO, ClusterTestCase
 from tests.matchers import all_of, contains_exactly, is_not
-from tests.monitoring.test_status import ask
+from tests.monitoring.statuses import ask
 
 
 class ClusterProblemTests(ClusterTestCase):

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import time
-from typing import Any
 
 from hamcrest import (
     assert_that,
@@ -19,24 +17,10 @@ from hamcrest import (
 
 from flip.journal.grant_store import STUCK
 from flip.journal.writer import RETRY
-from flip.monitoring.status import status
-from flip.simulation.world import World
 from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ONE, TWO, ClusterTestCase, larger, system
 from tests.matchers import all_of, has_entries, has_item
-
-
-def ask(world: World, id: str) -> dict[str, Any]:
-    """Return a node's status after a JSON round trip."""
-    node = world[id].node
-    assert node is not None
-    answer: dict[str, Any] = json.loads(json.dumps(status(node.parts), allow_nan=False))
-    return answer
-
-
-def alarm_codes(world: World, id: str) -> list[str]:
-    """Return the codes of a node's active alarms."""
-    return [alarm["code"] for alarm in ask(world, id)["active_alarms"]]
+from tests.monitoring.statuses import alarm_codes, ask
 
 
 class ContractTests(ClusterTestCase):

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.monitoring.status_types import NodeStatus
 from flip.monitoring.typed_json import Nonconforming, converted
-from tests.monitoring.test_status_types import ODD_VALUES, full_status, places
+from tests.monitoring.statuses import ODD_VALUES, full_status, places
 
 
 def accepts(answer: Any) -> bool:

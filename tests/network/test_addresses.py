@@ -4,111 +4,28 @@ from __future__ import annotations
 
 import json
 import os
-import select
 import socket
 import subprocess
 import sys
 import time
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 from hamcrest import assert_that, close_to, contains_string, equal_to, has_length, less_than
 from hamcrest import greater_than_or_equal_to as at_least
-from twisted.trial.unittest import SynchronousTestCase
 
 from flip.kernel.arp_ndp import frames
 from tests.matchers import all_of, has_entries, has_item, has_items, not_
-from tests.network import kernel_agent
-from tests.network.namespaces import Host, Lan, unavailable
+from tests.network.kernel_case import ROOT, Agent, KernelTestCase
+from tests.network.namespaces import Host
 from tests.required import require
 from tests.waiting import wait_until
 
-PROGRAM = str(Path(kernel_agent.__file__).resolve())
-ROOT = str(Path(__file__).parent.parent.parent)
 FOUR, SIX = ["eth0", "10.77.9.1", 32], ["eth0", "fd77::9:1", 128]
 OWN4 = socket.inet_pton(socket.AF_INET, "10.77.9.1")
 OWN6 = socket.inet_pton(socket.AF_INET6, "fd77::9:1")
 FAR6 = ("fd77::2", "2001:db8::7")
 EXPIRY_DELAY = 30.0  # seconds that a busy host may take to remove and report an expired address
-
-
-class Agent:
-    """Controls a `LinuxKernel` in a namespace.
-
-    :ivar events: its observer's events, as [kind, text, seconds].
-    """
-
-    def __init__(self, host: Host, *capabilities: str) -> None:
-        environ = {**os.environ, "PYTHONPATH": ROOT}
-        pipes: dict[str, Any] = {"stdout": subprocess.PIPE, "env": environ}
-        self.process = subprocess.Popen(
-            host.command(sys.executable, PROGRAM, *capabilities), stdin=subprocess.PIPE, **pipes
-        )
-        self.events: list[list[Any]] = []
-        self._rest = b""
-        assert self._line(100) == ["ready"]
-
-    def ask(self, verb: str, *arguments: object, limit: float = 100) -> Any:
-        """Execute a command and return its result."""
-        assert self.process.stdin is not None
-        self.process.stdin.write(json.dumps([verb, *arguments]).encode() + b"\n")
-        self.process.stdin.flush()
-        while True:
-            kind, *rest = self._line(limit)
-            if kind == "event":
-                self.events.append(rest)
-            elif kind == "failed":
-                raise RuntimeError(rest[0])
-            else:
-                return rest[0]
-
-    def wait(self, what: str, text: str, limit: float = 100) -> float:
-        """Wait for an observer event, and return its time."""
-        while True:
-            for kind, about, when in self.events:
-                if (kind, about) == (what, text):
-                    return float(when)
-            self.events.append(self._line(limit)[1:])
-
-    def close(self) -> None:
-        self.process.kill()
-        self.process.communicate()
-
-    def _line(self, limit: float) -> list[Any]:
-        assert self.process.stdout is not None
-        deadline = time.monotonic() + limit
-        while b"\n" not in self._rest:
-            ready, _, _ = select.select(
-                [self.process.stdout], [], [], max(0, deadline - time.monotonic())
-            )
-            assert ready, f"nothing in {limit} s; events: {self.events[-5:]}"
-            data = os.read(self.process.stdout.fileno(), 65536)
-            assert data, "the program has ended"
-            self._rest += data
-        line, _, self._rest = self._rest.partition(b"\n")
-        found: list[Any] = json.loads(line)
-        return found
-
-
-class KernelTestCase(SynchronousTestCase):
-    """Two hosts on an Ethernet."""
-
-    skip = unavailable()
-    alone = True  # see `Lan`
-
-    def setUp(self) -> None:
-        self.lan = Lan(2, alone=self.alone)
-        self.addCleanup(self.lan.close)
-        self.lan.__enter__()
-        self.one, self.two = self.lan.hosts
-
-    def agent(self, host: Host | None = None, *capabilities: str) -> Agent:
-        """Return a started agent."""
-        agent = Agent(host or self.one, *capabilities)
-        self.addCleanup(agent.close)
-        agent.ask("start")
-        return agent
 
 
 class AddressesTests(KernelTestCase):

@@ -6,7 +6,7 @@ import json
 
 from hamcrest import assert_that, empty, equal_to
 
-from tests.network.test_addresses import KernelTestCase
+from tests.network.kernel_case import KernelTestCase
 from tests.required import require
 
 ANCHOR, OTHER = "127.128.0.1", "127.128.0.2"

@@ -10,13 +10,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.exclusive import ExclusiveCluster, format_measurements, now, overlaps
-from tests.network.cluster import NamespaceCluster
+from tests.end_to_end.exclusive import format_measurements, now, overlaps
+from tests.network.lans import ExclusiveLan
 from tests.network.namespaces import unavailable
-
-
-class ExclusiveLan(NamespaceCluster, ExclusiveCluster):
-    """Three nodes with an exclusive system, each in its own namespace."""
 
 
 class PartitionTests(SynchronousTestCase):

@@ -10,8 +10,8 @@ from flip.demo.scenario import IDS
 from flip.guard.core import LOST
 from tests.end_to_end.exclusive import now, overlaps
 from tests.network.freezing import LoopDisk
+from tests.network.lans import ExclusiveLan
 from tests.network.namespaces import unavailable
-from tests.network.test_exclusive import ExclusiveLan
 
 OWNER = IDS[0]
 

@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to, has_entries
 
 from flip.kernel.fib.routing import Route, Rule
 from tests.network.host import NODE, VIP, HostTestCase
-from tests.network.test_addresses import KernelTestCase
+from tests.network.kernel_case import KernelTestCase
 
 OURS, HOSTS, OTHER = "10.77.0.250", "10.77.0.251", "10.77.0.252"  # gateways
 

@@ -10,8 +10,8 @@ from hamcrest import assert_that, empty, equal_to, has_entries, has_key
 
 from flip.kernel.addressing.subnet_routes import ADVERTISED
 from tests.matchers import not_
+from tests.network.kernel_case import KernelTestCase
 from tests.network.namespaces import Lan
-from tests.network.test_addresses import KernelTestCase
 from tests.waiting import wait_until
 
 SEQUENCES = 4  # for each kind of host

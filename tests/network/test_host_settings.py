@@ -11,8 +11,8 @@ from hamcrest import assert_that, contains_string, empty, equal_to, none
 from flip.kernel.arp_ndp import frames
 from flip.kernel.host_settings import INHERITED
 from flip.kernel.netlink.rtnetlink import pack
-from tests.network.test_addresses import KernelTestCase
-from tests.network.test_macvlans import FOUR, MAC, NAME, SIX, VIPS, macvlans
+from tests.network.kernel_case import KernelTestCase
+from tests.network.macvlans import FOUR, MAC, NAME, SIX, VIPS, macvlans
 from tests.required import require
 from tests.waiting import wait_until
 

@@ -7,8 +7,7 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.sections.route_syntax import READERS
-from tests.importer.test_keepalived import instance
-from tests.importer.test_keepalived_routes import INSTALLED
+from tests.importer.case import INSTALLED, instance
 from tests.launcher import Process
 from tests.network.namespaces import Lan, unavailable
 from tests.required import require

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 import sys
 from pathlib import Path
@@ -20,16 +19,11 @@ from hamcrest import (
 
 from flip.kernel.arp_ndp.frames import reverse_request
 from flip.kernel.interface import Macvlan
-from tests.network.namespaces import Host
-from tests.network.test_addresses import Agent, KernelTestCase
+from tests.network.kernel_case import Agent, KernelTestCase
+from tests.network.macvlans import FOUR, MAC, MACVLAN, NAME, SIX, VIPS, macvlans
 from tests.required import require
 from tests.waiting import wait_until
 
-MAC = "00:00:5e:00:01:33"
-MACVLAN = Macvlan("eth0", bytes.fromhex(MAC.replace(":", "")))
-NAME = MACVLAN.name
-VIPS = ("10.77.0.101", "fd77::101")
-FOUR, SIX = [NAME, VIPS[0], 32], [NAME, VIPS[1], 128]
 KEEPALIVED = f"""
 vrrp_instance one {{
     state MASTER
@@ -51,12 +45,6 @@ prefix = struct.pack("!BBBBIII", 3, 4, 64, 0xC0, 600, 600, 0) + b"\\xfd\\x99" + 
 message = struct.pack("!BBHBBHII", 134, 0, 0, 64, 0, 0, 0, 0) + prefix
 sock.sendto(message, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
 """
-
-
-def macvlans(host: Host) -> dict[str, Any]:
-    """Return a host's macvlans by name, as iproute2 lists them."""
-    shown = host.run("ip", "-j", "-s", "link", "show", "type", "macvlan").stdout
-    return {link["ifname"]: link for link in json.loads(shown) if link}
 
 
 class MacvlanTests(KernelTestCase):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hamcrest import assert_that, contains_string, equal_to
 
-from tests.network.test_macvlans import MAC
-from tests.network.test_passive import PassiveLan, TwoLinkLan
-from tests.network.test_provider import AddressTestCase
+from tests.network.address_case import AddressTestCase
+from tests.network.lans import PassiveLan, TwoLinkLan
+from tests.network.macvlans import MAC
 from tests.required import require
 
 OWNER, PEER = "flip1", "flip"

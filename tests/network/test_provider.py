@@ -7,42 +7,17 @@ import signal
 import sys
 import time
 from functools import partial
-from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
-from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.exclusive import format_measurements
 from tests.network import idle
+from tests.network.address_case import AddressTestCase
 from tests.network.addresses import DATA, FOUR, TOLERANT, AddressLan
-from tests.network.namespaces import Host, unavailable
+from tests.network.namespaces import Host
 from tests.required import require
 
 LEASE = 2.0  # seconds; the minimum
 LATE = 1.2  # seconds by which a kernel may be late
-
-
-class AddressTestCase(SynchronousTestCase):
-    """A LAN with three nodes, of which flip and flip1 hold addresses."""
-
-    skip = unavailable()
-
-    def cluster_with(self, **options: Any) -> AddressLan:
-        """Return a started cluster that serves all VIPs, and is closed with the test."""
-        cluster = AddressLan(**TOLERANT | options)
-        cluster.__enter__()
-        self.addCleanup(cluster.close)
-        return cluster
-
-    def report(self, **values: float) -> None:
-        """Print measurements; benchmarks/ checks the promised figures."""
-        print(self.id().rsplit(".", 1)[-1], format_measurements(**values), file=sys.__stdout__)
-
-    def assert_no_traceback(self, cluster: AddressLan) -> None:
-        for id in IDS:
-            self.assertNotIn(TRACEBACK, cluster.logged(id))
 
 
 class FailoverTests(AddressTestCase):

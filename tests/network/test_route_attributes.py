@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_string, equal_to
 
 from flip.kernel.fib.routing import WHOLE_MARK, Route, Rule
 from tests.network.host import NODE, HostTestCase
-from tests.network.test_addresses import KernelTestCase
+from tests.network.kernel_case import KernelTestCase
 
 ROUTES = (
     "blackhole 10.1.0.0/16 metric 5",

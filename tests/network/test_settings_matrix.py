@@ -6,8 +6,8 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
 from flip.demo.scenario import IDS
 from tests.network import matrix
-from tests.network.test_provider import AddressTestCase
-from tests.network.test_virtual_mac import FIRST, SECOND, VirtualMacLan
+from tests.network.address_case import AddressTestCase
+from tests.network.virtual_mac_lan import FIRST, SECOND, VirtualMacLan
 from tests.required import require
 
 # By system: the VIP, its prefix length and its virtual MAC.

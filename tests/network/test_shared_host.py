@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.demo.scenario import IDS
 from tests.network.addresses import FOUR, TOLERANT, AddressLan
 from tests.network.host import NODE, HostTestCase
+from tests.network.kernel_case import KernelTestCase
 from tests.network.namespaces import unavailable
-from tests.network.test_addresses import KernelTestCase
 from tests.waiting import wait_until
 
 

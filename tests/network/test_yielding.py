@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.network.test_passive import ARBITER, NEW, OLD, VIPS, PassiveLan
-from tests.network.test_provider import AddressTestCase
+from tests.network.address_case import AddressTestCase
+from tests.network.lans import ARBITER, NEW, OLD, VIPS, PassiveLan
 from tests.required import require
 from tests.waiting import LIMIT
 

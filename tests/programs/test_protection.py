@@ -3,28 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from unittest import SkipTest
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.programs import protection
 from flip.programs.protection import expose
-
-PROTECTED = "-500"
-
-
-def protect(case: SynchronousTestCase, pid: int | str = "self") -> Path:
-    """Protect a process from the OOM killer and return the path of its score."""
-    path = Path(f"/proc/{pid}/oom_score_adj")
-    try:
-        before = path.read_text()
-        path.write_text(PROTECTED)
-    except OSError as error:
-        raise SkipTest(f"needs Linux, and the right to protect a process ({error})") from None
-    if pid == "self":
-        case.addCleanup(path.write_text, before)
-    return path
+from tests.programs.protection import protect
 
 
 class ExposeTests(SynchronousTestCase):

@@ -44,8 +44,8 @@ from flip.programs.output import LINES
 from flip.programs.runner import HookCall, HookResult, HookRunner
 from flip.programs.running_hooks import RunningHooks
 from tests.matchers import all_of, has_entries, has_item, is_not, not_
+from tests.programs.protection import protect
 from tests.programs.sessions import expected_session
-from tests.programs.test_protection import protect
 from tests.waiting import wait_in_reactor, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -4,11 +4,11 @@ from hamcrest import assert_that, equal_to, same_instance
 
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.system import SystemReconciler
-from tests.reconciler import test_system
 from tests.reconciler.fakes import HOOKS, Hooks
+from tests.reconciler.system_case import SystemTestCase
 
 
-class ReleasedSignatureTests(test_system.SystemTestCase):
+class ReleasedSignatureTests(SystemTestCase):
     def test_system_reconciler_takes_positional_arguments_and_released_keywords(self):
         table = ResourceTable("me", self.config.systems["ip"], HOOKS, self.journal)
         first = table, self.clock, self.scheduler, self.cluster_view, self.journal

@@ -11,7 +11,7 @@ from tests.configuration import config
 from tests.interfaces import verify
 from tests.reconciler.case import ReconcilerTestCase
 from tests.reconciler.fakes import FakeMembership, Hooks, Wire
-from tests.reconciler.test_system import FakePlacement, FakeQuarantine
+from tests.reconciler.system_case import FakePlacement, FakeQuarantine
 
 
 class PlacementResult(Protocol):

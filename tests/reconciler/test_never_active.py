@@ -12,7 +12,7 @@ from flip.programs.hooks import Hook, find_hook
 from flip.reconciler.attempts import NEVER_LIVE_FAILURES
 from flip.wire.claims import Phase
 from tests.reconciler.fakes import HOOKS, phases
-from tests.reconciler.test_system import SystemTestCase
+from tests.reconciler.system_case import SystemTestCase
 
 LO0, NOWHERE = '{"interface": "lo0"}', "{}"
 DOWN = HOOKS["down"].argv

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, empty, equal_to
 
 from flip.unit_names import BETWEEN_RUNS
-from tests.reconciler.test_verification import EVERY, VerificationCase
+from tests.reconciler.verification_case import EVERY, VerificationCase
 
 
 class StartTests(VerificationCase):

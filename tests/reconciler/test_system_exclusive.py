@@ -10,7 +10,7 @@ from flip.errors import HookFailed
 from flip.programs.call import Hook, HookCall
 from flip.wire.claims import Phase
 from tests.reconciler.fakes import HOOKS
-from tests.reconciler.test_system import SystemTestCase
+from tests.reconciler.system_case import SystemTestCase
 
 
 class FakePermit:

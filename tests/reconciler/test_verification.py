@@ -17,33 +17,12 @@ from flip.programs.hooks import Hook
 from flip.reconciler.verification import CONCURRENCY
 from flip.wire.claims import Phase
 from tests.configuration import config, system
-from tests.reconciler.case import ReconcilerTestCase
-
-EVERY = 30.0
+from tests.reconciler.verification_case import EVERY, VerificationCase
 
 
 def held(datum: str) -> Held:
     """Return a record that matches the current configuration."""
     return Held("ip", datum, Phase.HELD, ("/hooks/down",), '{"interface": "lo0"}', (datum,))
-
-
-class VerificationCase(ReconcilerTestCase):
-    """The system "ip" has a `verify` hook, which runs every `EVERY` seconds."""
-
-    def setUp(self) -> None:
-        self.clock = Clock()
-        self.build_with()
-
-    def build_with(self, **settings: Any) -> None:
-        described: dict[str, Any] = {"verify": "verify", "check_interval": EVERY} | settings
-        self.build(**described)
-
-    def next_round(self) -> list[str]:
-        """Advance to the next verification and return the hooks that were started."""
-        return self.wait(EVERY)
-
-    def events(self) -> list[str]:
-        return [event.text for event in self.journal.events(50) if event.kind == "drift"]
 
 
 class HeldTests(VerificationCase):

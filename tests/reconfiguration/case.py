@@ -119,3 +119,22 @@ class ReconfigurationCase(Operator, ClusterTestCase):
     def refused(self, command, *args, **options):
         """Return the message with which a command fails."""
         return str(self.assertRaises(FlipError, command, *args, **options))
+
+
+def with_servers(file, **servers):
+    """Return a copy of a file with changed servers; None removes one."""
+    file = copy.deepcopy(dict(file))
+    for id, settings in servers.items():
+        if settings is None:
+            del file["servers"][id]
+        else:
+            file["servers"].setdefault(id, {}).update(settings)
+    return file
+
+
+def addresses(count=3):
+    file = with_data(larger(count, 0), "192.0.2.10", "192.0.2.11")
+    system = file["cluster"]["system"]["ip"]
+    del system["alive"], system["down"]
+    system |= {"provider": "address", "config": {"interface": "eth0"}}
+    return file

@@ -1,7 +1,5 @@
 """The checks and reports of `flip apply`, `flip diff` and `flip key`, on simulated nodes."""
 
-import copy
-
 from hamcrest import (
     all_of,
     assert_that,
@@ -25,31 +23,18 @@ from flip.simulation.faults import read
 from flip.simulation.health import SimulatedProber
 from flip.simulation.host import SimulatedHost
 from tests import phrases
-from tests.cluster.case import holdings, larger
-from tests.cluster.test_confirm_down import confirm
-from tests.reconfiguration.case import ReconfigurationCase, renamed, with_data, with_system
+from tests.cluster.case import confirm, holdings, larger
+from tests.reconfiguration.case import (
+    ReconfigurationCase,
+    addresses,
+    renamed,
+    with_data,
+    with_servers,
+    with_system,
+)
 
 WITNESS = {"witness": {"ping": ["10.0.9.9"]}}
 N3 = {"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
-
-
-def with_servers(file, **servers):
-    """Return a copy of a file with changed servers; None removes one."""
-    file = copy.deepcopy(dict(file))
-    for id, settings in servers.items():
-        if settings is None:
-            del file["servers"][id]
-        else:
-            file["servers"].setdefault(id, {}).update(settings)
-    return file
-
-
-def addresses(count=3):
-    file = with_data(larger(count, 0), "192.0.2.10", "192.0.2.11")
-    system = file["cluster"]["system"]["ip"]
-    del system["alive"], system["down"]
-    system |= {"provider": "address", "config": {"interface": "eth0"}}
-    return file
 
 
 class RequestTests(ReconfigurationCase):

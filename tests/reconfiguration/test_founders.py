@@ -18,8 +18,7 @@ from flip.errors import ConfigError
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.faults import read, schedule_faults
 from tests import phrases
-from tests.cluster.case import holdings, larger
-from tests.cluster.test_confirm_down import confirm
+from tests.cluster.case import confirm, holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
 
 IDS = ("n0", "n1", "n2")

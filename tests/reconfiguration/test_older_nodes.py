@@ -13,8 +13,7 @@ from hamcrest import (
 from flip.membership import service
 from flip.wire.messages import RestartState
 from tests import phrases
-from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
-from tests.reconfiguration.test_config_commands import with_servers
+from tests.reconfiguration.case import ReconfigurationCase, with_data, with_servers, with_system
 
 VERIFY = {"run": "test"}
 REFUSED = string_contains_in_order("cluster.system.ip.order", "version on n2", phrases.UNSUPPORTED)

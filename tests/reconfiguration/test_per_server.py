@@ -4,8 +4,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
 from tests import phrases
 from tests.cluster.case import holdings, larger
-from tests.reconfiguration.case import ReconfigurationCase, with_system
-from tests.reconfiguration.test_config_commands import addresses, with_servers
+from tests.reconfiguration.case import ReconfigurationCase, addresses, with_servers, with_system
 
 ENS3 = {"config": {"interface": "ens3"}}
 

@@ -28,10 +28,16 @@ from flip.simulation.host import validated
 from flip.simulation.kernel import SimulatedKernel
 from flip.wire.messages import ConsensusResponse, Unservable
 from tests import phrases
-from tests.cluster.case import holdings, larger
-from tests.cluster.test_confirm_down import confirm
-from tests.reconfiguration.case import ReconfigurationCase, data_of, renamed, with_data, with_system
-from tests.reconfiguration.test_config_commands import addresses, with_servers
+from tests.cluster.case import confirm, holdings, larger
+from tests.reconfiguration.case import (
+    ReconfigurationCase,
+    addresses,
+    data_of,
+    renamed,
+    with_data,
+    with_servers,
+    with_system,
+)
 
 ONE, TWO = "192.0.2.10", "192.0.2.11"
 SIX = "fd00::10"

@@ -10,7 +10,7 @@ from hamcrest.core.matcher import Matcher
 from flip.addresses.maintainer import AddressMaintainer
 from flip.addresses.repair import Repair
 from flip.exclusive.lease import LeaseTerms
-from flip.kernel.interface import AddAddress, Address
+from flip.kernel.interface import AddAddress
 from flip.membership.roster import State
 from flip.programs.call import Hook, HookCall
 from flip.reconciler.failback import Failback
@@ -27,24 +27,12 @@ from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings, is_converged, system
+from tests.simulation.planted_faults import address, vip_config
 from tests.simulation.rule import nothing
 from tests.simulation.violations import violation_of
 
 LEASE = 3
 CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 200, "rise": 1, "fall": 2}
-
-
-def vip_config(**settings: object) -> dict[str, object]:
-    """Return the example configuration with the address provider in place of hooks."""
-    described = system(provider="address", **settings)
-    for event in ("alive", "down"):
-        del described["cluster"]["system"]["ip"][event]
-    return described
-
-
-def address(datum: str) -> Address:
-    """Return the kernel address of a data point."""
-    return Address("eth0", datum, 32)
 
 
 class AddressInvariantTests(ClusterTestCase):

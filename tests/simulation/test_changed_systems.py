@@ -17,44 +17,19 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants.convergence import state_hook_mismatches
 from flip.simulation.invariants.owners import Exclusive
-from flip.simulation.world import Violation
 from flip.wire.eligibility import ExclusionCause
-from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, system
+from tests.cluster.case import ALL_ACTIVE, ONE, TWO, system
 from tests.reconfiguration.case import renamed
+from tests.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.simulation.rule import nothing
-from tests.simulation.test_address_invariants import address, vip_config
 from tests.simulation.violations import violation_of
 
 STATE_HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 
 
-def vips(**config):
-    return vip_config(config={"interface": "eth0", **config})
-
-
 def with_arbiter(description):
     description["servers"]["flip2"]["systems"] = []
     return description
-
-
-class PlantedFaultCase(ClusterTestCase):
-    def begin(self, description):
-        self.world = world = self.cluster(description)
-        world.start()
-        world.run(5)
-        return world
-
-    def change(self, description, *ids):
-        """Give these machines, or all, a newer configuration."""
-        world = self.world
-        base = world.configure(description | {"config_version": len(world.configurations)})
-        for id in ids or world.machines:
-            (world.reload if world[id].node else world.offer)(id, base)
-
-    def assert_violated(self, expected, action, *arguments):
-        violation = self.assertRaises(Violation, action, *arguments)
-        self.flushLoggedErrors(Violation)  # a node may have caught it first
-        assert_that(violation, expected)
 
 
 class AddressTests(PlantedFaultCase):

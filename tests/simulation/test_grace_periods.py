@@ -11,9 +11,8 @@ from flip.simulation.faults import read, schedule_faults
 from flip.simulation.schedules.stops import LEAVING, StopLimit
 from flip.simulation.world import Violation
 from tests.cluster.case import ONE, TWO, larger, system
+from tests.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.simulation.rule import nothing
-from tests.simulation.test_address_invariants import address
-from tests.simulation.test_changed_systems import PlantedFaultCase, vips
 from tests.simulation.violations import violation_of
 
 

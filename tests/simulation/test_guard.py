@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import copy
-from typing import Any
 
 from hamcrest import assert_that, close_to, empty, equal_to, greater_than, has_length, less_than
 
@@ -14,33 +13,11 @@ from flip.guard.takeover import EVICTION
 from flip.simulation.hooks import NARROWLY
 from flip.simulation.machine import Machine
 from tests.cluster.case import ClusterTestCase
+from tests.simulation.guarded import DESCRIPTION
 
 HOOK_TIMEOUT = 1.0
 LEASE = 5.0
 MARGIN = 1.3
-DESCRIPTION: dict[str, Any] = {
-    "id": "one",
-    "key": "secret",
-    "servers": {
-        "one": {"ip": "10.0.0.1", "port": 2200, "systems": ["ip"]},
-        "two": {"ip": "10.0.0.2", "port": 2200, "systems": ["ip"]},
-        "arbiter": {"ip": "10.0.0.3", "port": 2200},
-    },
-    "cluster": {
-        "config": {},
-        "system": {
-            "ip": {
-                "alive": "up",
-                "down": "down",
-                "type": "shard",
-                "config": {},
-                "data": ["a", "b"],
-                "exclusive": True,
-                "remove_on_start": False,
-            }
-        },
-    },
-}
 
 
 class GuardTests(ClusterTestCase):

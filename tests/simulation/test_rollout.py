@@ -12,7 +12,7 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, ClusterTestCase, larger
-from tests.cluster.test_reload import planned
+from tests.cluster.reload_case import planned
 
 
 class Log(WorldObserver):

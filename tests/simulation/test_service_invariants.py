@@ -11,7 +11,7 @@ from flip.reconciler import attempts, resource_table, verification
 from flip.simulation import hooks
 from flip.simulation.services import UnitState
 from flip.simulation.world import Violation
-from tests.cluster.test_units import DB, EXCLUSIVE, MOUNT, POINT, UNITS, ServiceCase, described
+from tests.cluster.service_case import DB, EXCLUSIVE, MOUNT, POINT, UNITS, ServiceCase, described
 from tests.simulation.violations import violation_of
 
 

@@ -30,6 +30,7 @@ SLOW = (
     "tests.config.test_growth",
     "tests.hooks.test_examples",
     "tests.process.test_log_noise",
+    "tests.test_conventions.ImportTests",
     "tests.test_documents",
     "tests.test_layers",
     "tests.test_suites",

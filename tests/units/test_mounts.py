@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.units.hazards import hazards
 from flip.units.systemd import Systemd
-from tests.units.test_survey import UnitsCase
+from tests.units.case import UnitsCase
 
 MOUNT = "srv.mount"
 

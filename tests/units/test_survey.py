@@ -4,34 +4,12 @@ import json
 
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, is_not
 
-from flip.config import load
 from flip.units.hazards import hazards, seconds
 from flip.units.survey import survey
 from flip.units.systemd import Systemd
-from tests.cli.case import CommandCase
-from tests.units.fake import FakeSystemd
+from tests.units.case import UnitsCase
 
 TRUE = "{ path=/bin/true ; argv[]=/bin/true ; ignore_errors=no }"
-
-
-class UnitsCase(CommandCase):
-    UID = 1000
-
-    def setUp(self):
-        super().setUp()
-        self.systemd = FakeSystemd(self, self.UID)
-
-    def configure(self, *units, data=("x",), **settings):
-        """Write a file in which this host is web1, and return its systems."""
-        servers = {
-            f"web{n}": {"ip": ip, "systems": ["db"]}
-            for n, ip in enumerate(("127.0.0.1", "198.51.100.2", "198.51.100.3"), 1)
-        }
-        system = {"type": "shard", "data": [*data], "units": [*units], **settings}
-        self.description = {"id": "web1", "key": "0123456789abcdefghij", "servers": servers}
-        self.description |= {"state_dir": "state", "control": "/nonexistent/web1.sock"}
-        self.description["cluster"] = {"system": {"db": system}}
-        return [*load(self.write()).systems.values()]
 
 
 class SurveyTests(UnitsCase):

@@ -9,25 +9,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.unit_names import ORDERING_TARGET
 from flip.units import permissions
-from flip.units.permissions import CONTROL, POLKIT_RULE, STARTER_SERVICE, STOP, SYSTEMD, Permissions
+from flip.units.permissions import POLKIT_RULE
 from flip.units.upgrade import BOOTED, upgrade
+from tests.units.case import CURRENT, install_earlier_files
 from tests.units.fake import FakeSystemd
-
-ALLOWED = Permissions(
-    {r"srv-my\x2ddb.mount": CONTROL, "job@.timer": CONTROL, "job@.service": STOP},
-    "/dev/watchdog",
-    script_users=True,
-)
-CURRENT = permissions.files(ALLOWED, "failover", frozenset({"job@.service"}))
-
-
-def install_earlier_files(root):
-    """Write `ALLOWED` without the refusal of transient units, and without the starter service."""
-    files = dict(CURRENT)
-    del files[SYSTEMD / STARTER_SERVICE]
-    files[SYSTEMD / ORDERING_TARGET] = "[Unit]\nRefuseManualStop=yes\n"
-    files[POLKIT_RULE] = files[POLKIT_RULE].replace("transient", "nothing")
-    permissions.install(root, files)
 
 
 class UpgradeTests(SynchronousTestCase):

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from hamcrest import assert_that, contains_string, equal_to, has_length, less_than
-from twisted.internet.interfaces import IAddress
-from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.web.connection import (
@@ -15,30 +11,11 @@ from flip.web.connection import (
     LONGEST_HEAD,
     MOST_CONNECTIONS,
     PIECE,
-    Connection,
-    Connections,
 )
 from flip.web.response import Response
 from tests.matchers import has_entries, not_
 from tests.web.client import GET, Client
-
-
-class FixedSite:
-    """A site that gives the same response to every request."""
-
-    def __init__(self) -> None:
-        self.clock = Clock()
-        self.connections = Connections(MOST_CONNECTIONS)
-        self.streams = Connections(1)
-        self.answer: Callable[[object], Response] = lambda request: Response(b"well\n")
-
-    def buildProtocol(self, addr: IAddress | None) -> Connection:
-        connection = Connection()
-        connection.factory = self
-        return connection
-
-    def log(self, request: object) -> None:
-        """Discard the access log entry."""
+from tests.web.sites import FixedSite
 
 
 class ConnectionTests(SynchronousTestCase):

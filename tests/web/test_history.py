@@ -12,7 +12,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.cluster.case import ClusterTestCase, larger
 from tests.required import require
-from tests.web.test_page import FOLDER
+from tests.web.sites import FOLDER
 
 VIEWER = "n0"  # the node that serves the page
 CALM = 12.0  # seconds after each step; the truth is sampled when its moves are over

@@ -4,32 +4,18 @@ from __future__ import annotations
 
 import re
 import sys
-from importlib.util import find_spec
 from inspect import getsource
 from unittest import mock
 
 from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than
-from twisted.trial.unittest import SkipTest
 
 from flip.durations import BOUNDS, Durations
 from flip.journal.journal import EventDetails
 from flip.monitoring import move_causes, moves
-from flip.simulation.world import World
-from flip.web.site import Site
 from tests.cluster.case import ONE, ClusterTestCase
 from tests.matchers import has_entries
 from tests.web.client import get
-from tests.web.test_site import site_of
-
-
-def scrape(world: World, id: str, site: Site | None = None) -> dict[str, float]:
-    """Return the samples that Prometheus would scrape from a node."""
-    if find_spec("prometheus_client") is None:
-        raise SkipTest("prometheus_client is not installed: 'make test' does that")
-    answer = get(site or site_of(world, id), "/metrics")
-    assert_that(answer.headers["Content-Type"], contains_string("text/plain"))
-    lines = [line for line in answer.body.decode().splitlines() if line[0] != "#"]
-    return {name: float(value) for name, value in (line.rsplit(" ", 1) for line in lines)}
+from tests.web.sites import scrape, site_of
 
 
 class MetricsTests(ClusterTestCase):

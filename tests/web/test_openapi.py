@@ -10,7 +10,7 @@ from jsonschema import Draft202012Validator
 from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
 from tests.web.client import ParsedResponse, get
-from tests.web.test_site import site_of
+from tests.web.sites import site_of
 
 WHERE = "/v1/where?what=192.168.0.2"
 

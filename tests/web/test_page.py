@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
 
-import flip.web
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import not_
 from tests.web.client import get
-from tests.web.test_site import site_of
+from tests.web.sites import FOLDER, site_of
 
-FOLDER = Path(flip.web.__file__).parent / "page"
 # APIs that turn a string into markup or code.
 DANGEROUS = re.compile(
     r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|Function\("

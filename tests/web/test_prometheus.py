@@ -14,7 +14,7 @@ from flip.alarms import AlarmCode
 from tests.cluster.case import ClusterTestCase
 from tests.required import require
 from tests.samples import sampled
-from tests.web.test_metrics import scrape
+from tests.web.sites import scrape
 
 FOLDER = Path(__file__).parent.parent.parent / "etc" / "prometheus"
 NAME = re.compile(r"\bflip_[a-z_]+")

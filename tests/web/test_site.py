@@ -12,20 +12,12 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
 
-from flip.config.values import Http
 from flip.monitoring.status import status
-from flip.simulation.world import World
 from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, TimedCache
-from flip.web.site import Site
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import has_entries
 from tests.web.client import Client, get
-
-
-def site_of(world: World, id: str, *names: str) -> Site:
-    """Return the HTTP site of a node."""
-    parts = world[id].running_node.parts
-    return Site(parts.clock, Http("127.0.0.1", 2280, names), lambda: parts)
+from tests.web.sites import site_of
 
 
 class SiteTests(ClusterTestCase):

@@ -21,7 +21,7 @@ from flip.errors import CannotListen
 from tests.cli.case import CommandCase
 from tests.web.certificates import write_pem
 from tests.web.client import GET
-from tests.web.test_connection import FixedSite
+from tests.web.sites import FixedSite
 
 
 class Reader(Protocol):

@@ -1,0 +1,54 @@
+"""The base class of tests with real nodes of an earlier release."""
+
+import subprocess
+
+from hamcrest import assert_that, equal_to
+
+from flip.demo.scenario import IDS
+from tests.end_to_end.case import DaemonTestCase
+from tests.end_to_end.releases import ROOT, installed_release
+from tests.launcher import BIN
+
+FORCE = ("--yes", "--force")
+
+
+class ReleaseTestCase(DaemonTestCase):
+    """A cluster in which each node runs either the commit `release` or this checkout."""
+
+    release = "8b399aa"
+
+    def prepare(self, cluster):
+        self.nodes = cluster
+        self.old = installed_release(self.release)
+        self.path = self.nodes.write()
+
+    def start(self, id, *, old):
+        environ = {"PYTHONPATH": str(self.old)} if old else {}
+        self.nodes.start(id, path=self.path, environ=environ)
+
+    def flip(self, id, *args, old=False):
+        """Run a command that must succeed; return its output."""
+        control = str(self.nodes.root / id / "control")
+        done = subprocess.run(
+            [BIN / "flip", *args, "--socket", control],
+            env={"PYTHONPATH": str(self.old if old else ROOT)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert_that(done.returncode, equal_to(0), f"{args}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def await_agreement(self, *data):
+        """Wait until all nodes are ready, run one revision, and serve these data points."""
+        cluster = self.nodes
+
+        def agreed():
+            statuses = [cluster.status(id) for id in IDS]
+            if not all(status and status["settled"] for status in statuses):
+                return False
+            known = {one["revision"] for each in statuses for one in each["members"].values()}
+            served = [datum for id in IDS for datum in cluster.workspace.files(id)]
+            return len(known) == 1 and all(served.count(datum) == 1 for datum in data)
+
+        cluster.wait(agreed, 10, f"all agree, and serve {data}")

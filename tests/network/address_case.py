@@ -1,0 +1,33 @@
+"""The base class of tests of real nodes that hold addresses."""
+
+import sys
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.demo.scenario import IDS
+from flip.demo.workspace import TRACEBACK
+from tests.end_to_end.exclusive import format_measurements
+from tests.network.addresses import TOLERANT, AddressLan
+from tests.network.namespaces import unavailable
+
+
+class AddressTestCase(SynchronousTestCase):
+    """A LAN with three nodes, of which flip and flip1 hold addresses."""
+
+    skip = unavailable()
+
+    def cluster_with(self, **options: Any) -> AddressLan:
+        """Return a started cluster that serves all VIPs, and is closed with the test."""
+        cluster = AddressLan(**TOLERANT | options)
+        cluster.__enter__()
+        self.addCleanup(cluster.close)
+        return cluster
+
+    def report(self, **values: float) -> None:
+        """Print measurements; benchmarks/ checks the promised figures."""
+        print(self.id().rsplit(".", 1)[-1], format_measurements(**values), file=sys.__stdout__)
+
+    def assert_no_traceback(self, cluster: AddressLan) -> None:
+        for id in IDS:
+            self.assertNotIn(TRACEBACK, cluster.logged(id))
