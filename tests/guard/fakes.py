@@ -10,11 +10,15 @@ from flip.programs.call import HookCall, HookResult
 
 
 class FakeGuard:
-    """A lease watchdog that only records its calls."""
+    """A lease watchdog that only records its calls.
+
+    :param runner: runs the hooks; None if none may run.
+    """
 
     fencing = None
 
-    def __init__(self) -> None:
+    def __init__(self, runner=None) -> None:
+        self.runner = runner
         self.deadlines: dict[Point, float] = {}
         self.disarmed: list[Point] = []
         self.killed: list[Point] = []
@@ -22,7 +26,8 @@ class FakeGuard:
         self.condition = GuardHealth(1, True, 0, 0, None)
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        raise AssertionError("no hook runs in these tests")
+        assert self.runner is not None, "no hook runs in these tests"
+        return self.runner.run(call)
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         assert deadlines

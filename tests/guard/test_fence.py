@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than, none
+from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than, less_than, none
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -15,6 +15,7 @@ from flip.guard.device_keeper import DeviceKeeper
 from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import (
     LEFTOVER,
+    RESET_DELAY,
     SERVING,
     DeviceState,
     Inspection,
@@ -137,6 +138,38 @@ class RuleTests(SynchronousTestCase):
             host.run(0.1)
             assert_that(host.device.expiry + TIMEOUT * bool(host.device.holder), less_than(LEASE))
         assert_that(host.is_reset, equal_to(False))
+
+    def test_alive_is_refused_if_the_armed_device_would_outlast_its_lease(self):
+        """The other data point has a new lease, but the keepalive must suit both."""
+        host = Host()
+        host.renew(B)
+        host.run(LEASE - TIMEOUT)
+        host.renew(A)
+        assert_that(host.acquire(A), none())
+        assert_that(host.acquire(B), contains_string("would not reset"))
+
+    def test_alive_does_not_feed_the_device_beyond_the_lease_of_an_active_data_point(self):
+        host = Host()
+        host.renew(A)
+        host.acquire(A)
+        host.run(LEASE - 2 * TIMEOUT)
+        expiry = host.device.expiry
+        host.renew(B)
+        assert_that(host.acquire(B), contains_string("would not reset"))
+        assert_that(host.device.expiry, equal_to(expiry))
+
+    def test_longest_timeout_lets_the_device_be_fed_until_the_release_starts(self):
+        """The last keepalive must leave two timeouts and the reset itself within the lease."""
+        for lease in (4, 12, 19, 60):
+            reset_by = lease * SERVING + 2 * longest_timeout(lease) + RESET_DELAY
+            assert_that(reset_by, close_to(lease, 1e-9))
+        assert_that(too_coarse(DEVICE, 4, lease=12.5), contains_string("at least 13000"))
+
+    def test_shortest_lease_of_the_fenced_systems_decides_the_timeout(self):
+        host = Host()
+        fencing = Fencing(lambda: host.agenda.now, DeviceAccess(WatchdogHandle(host.device), str))
+        fencing.switch(DEVICE, {"archive": 10 * LEASE, "db": LEASE, "mail": 5 * LEASE})
+        assert_that(fencing.wanted, equal_to(TIMEOUT))
 
     def test_successor_does_not_open_the_device_late_in_the_lease(self):
         host = Host()

@@ -99,6 +99,12 @@ class HookTests(SynchronousTestCase):
             (group / "cgroup.events").write_text(f"populated {populated}\n")
             assert_that(self.hook("down")[0], equal_to(populated))
 
+    def test_inactive_unit_with_a_queued_start_is_stopped(self):
+        """systemd would start it after the release. A stop replaces the queued job."""
+        self.systemd.set("b.service", ActiveState="inactive", Job=7)
+        self.systemd.on("stop", "b.service", ActiveState="inactive", Job="")
+        assert_that(self.hook("down"), equal_to((0, ["stop b.service"])))
+
     def test_stopped_and_missing_units_need_no_permission(self):
         assert_that(self.hook("down", *STACK, "missing.service"), equal_to((0, [])))
 

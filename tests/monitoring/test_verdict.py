@@ -82,6 +82,14 @@ class VerdictTests(SynchronousTestCase):
         views = OWNER, partitioned_from("n2", "n3", "n4"), ServerView(), ServerView(), ServerView()
         assert_that(judge(*views, system={"type": "failover"})[1], equal_to(["quorum-at-risk"]))
 
+    def test_voter_that_the_next_owner_cannot_reach_does_not_count(self):
+        """Without n0, the next owner n1 needs the grant of n2, the only other voter."""
+        system = {"type": "failover", "exclusive": True, "voters": ["n0", "n1", "n2"]}
+        others = [ServerView()] * 3
+        assert_that(judge(OWNER, ServerView(), *others, system=system)[1], empty())
+        risks = judge(OWNER, partitioned_from("n2"), *others, system=system)[1]
+        assert_that(risks, equal_to(["voters-at-risk"]))
+
     def test_halves_that_could_vote_each_other_down_put_quorum_at_risk(self):
         """With a low quorum, the loss of the only bridge leaves two owners."""
         views = (

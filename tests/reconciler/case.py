@@ -15,6 +15,7 @@ from flip.programs.hooks import Hook
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.messages import Status
 from tests.configuration import config, system
+from tests.guard.fakes import FakeGuard
 from tests.reconciler.fakes import (
     HOOKS,
     FakeMembership,
@@ -67,7 +68,7 @@ class ReconcilerTestCase(SynchronousTestCase):
             self.journal,
             self.hooks,
             {name: self.hooks_of(name) for name in names},
-            make_lease_client(self.config, self.clock, self.wire),
+            make_lease_client(self.config, self.clock, self.wire, FakeGuard(self.hooks)),
         )
         self.reconciler.start()
         for other in self.config.servers:

@@ -9,20 +9,38 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
 from flip.journal.journal import Held
-from flip.reconciler.shutdown import LEAVE_MESSAGES, leave
+from flip.reconciler.shutdown import LEAVE_MESSAGES, Shutdown, leave
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
+from tests.configuration import config, system
 from tests.reconciler.case import ReconcilerTestCase
+from tests.reconciler.fakes import HOOKS
 
 LIMIT = 17.0  # seconds that a stop may take with a `down` that survives its timeout and SIGKILL
+EXCLUSIVE = {"exclusive": True, "lease": 6.0, "voters": ("flip1", "flip2")}
 
 
 class DepartureTests(ReconcilerTestCase):
     """R5: a graceful shutdown releases everything."""
 
     def leave(self) -> Deferred[bool]:
-        membership = self.membership
-        return Deferred.fromCoroutine(leave(self.clock, membership, self.reconciler))
+        self.shutdown = Shutdown(self.clock, self.membership, self.reconciler)
+        return Deferred.fromCoroutine(self.shutdown.leave())
+
+    def switch(self, **settings) -> None:
+        changed = config(system(**settings))
+        self.reconciler.switch(*self.reconciler.prepare(changed, {"ip": HOOKS}), lambda: None)
+
+    def after(self, seconds: float) -> Callable[[], bool]:
+        end = self.clock.seconds() + seconds
+        return lambda: self.clock.seconds() >= end
+
+    def keep_failing(self, datum: str, done: Callable[[], bool]) -> None:
+        """Let each hook of one data point fail and all others succeed, until `done` is true."""
+        while not done():
+            for _, running in list(self.hooks.running):
+                (self.hooks.fail if running == datum else self.hooks.succeed)(running)
+            self.clock.advance(0.05)
 
     def seconds_until(self, left: Deferred[bool], act: Callable[[], None] = lambda: None) -> float:
         """Return the duration of the shutdown, calling `act` every 10 ms."""
@@ -67,6 +85,40 @@ class DepartureTests(ReconcilerTestCase):
         self.hooks.succeed("a")
         assert_that(self.seconds_until(left), less_than(1.5))
         assert_that(self.successResultOf(left), equal_to(True))
+
+    def test_data_point_added_during_the_shutdown_is_not_claimed(self) -> None:
+        """A node that stays would claim it as unsure, and clean it up."""
+        self.build(data="a", **EXCLUSIVE)
+        left = self.leave()
+        self.switch(data="ad", **EXCLUSIVE)
+        assert_that((self.wait(), self.claims()), equal_to((["down a"], {"a": "RELEASING"})))
+        self.seconds_until(left, self.succeed_all)
+        assert_that(self.successResultOf(left), equal_to(True))
+
+    def test_release_that_gets_more_time_during_the_handover_is_awaited(self) -> None:
+        """The node had given up on `a`, and was only waiting for a peer to acquire `d`."""
+        self.build(data="abcd")
+        self.act()
+        self.succeed_all()
+        left = self.leave()
+        self.clock.advance(0)
+        self.hooks.succeed("d")
+        self.keep_failing("a", lambda: not self.shutdown.awaited)
+        self.clock.advance(0.1)
+        self.switch(data="abcd", hook_timeout=60.0)
+        self.keep_failing("a", self.after(LIMIT))
+        self.assertNoResult(left)
+        self.seconds_until(left, self.succeed_all)
+        assert_that(self.successResultOf(left), equal_to(True))
+
+    def test_failing_orphan_is_given_up_unless_its_system_is_exclusive(self) -> None:
+        """Peers would acquire an exclusive resource once the node's lease had expired."""
+        orphan = Held("ip", "x", Phase.HELD, ("/hooks/down",), "{}", ("x",))
+        for settings, exits in (({}, True), (EXCLUSIVE, False)):
+            self.build(left=(orphan,), **settings)
+            left = self.leave()
+            self.keep_failing("x", self.after(2 * LIMIT))
+            assert_that(left.called, equal_to(exits), str(settings))
 
     def test_last_node_does_not_wait(self) -> None:
         self.hold_own()
@@ -151,7 +203,10 @@ class DepartureTests(ReconcilerTestCase):
 
     def test_concurrent_shutdown_requests_both_succeed(self) -> None:
         self.hold_own()
-        lefts = [self.leave(), self.leave()]
+        lefts = [
+            self.leave(),
+            Deferred.fromCoroutine(leave(self.clock, self.membership, self.reconciler)),
+        ]
         self.clock.advance(0)
         self.hooks.succeed("a")
         for left in lefts:
