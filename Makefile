@@ -33,7 +33,7 @@ demo: $(STAMP)   ## a failover demo with real processes, sockets and hooks
 
 test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS processes
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
-	FLIP_TEST_SAMPLES=small PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
+	FLIP_TEST_SAMPLES=small PYTHONHASHSEED=0 PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
 	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite; \

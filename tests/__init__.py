@@ -10,6 +10,13 @@ reduce_overhead()
 hide_real_devices()
 use_short_runtime_directory()
 
-# A busy machine can be slow or stall for half a second, which must not fail a test.
-settings.register_profile("flip", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile(
+    "flip",
+    # Every run tries the same examples, so that a defect fails a test always or never.
+    derandomize=True,
+    database=None,
+    # A busy machine can be slow or stall for half a second, which must not fail a test.
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+)
 settings.load_profile("flip")

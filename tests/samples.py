@@ -3,7 +3,7 @@
 import os
 from functools import wraps
 
-from hypothesis import is_hypothesis_test
+from hypothesis import settings
 
 SMALL = os.environ.get("FLIP_TEST_SAMPLES") == "small"
 SHARE = 5  # a small sample is a fifth of the whole one
@@ -29,11 +29,17 @@ def sampled(whole, small=None):
 
 
 def examples(whole):
-    """Return `max_examples` for a test method that is decorated with `given`."""
-    return whole // SHARE if SMALL else whole
+    """Set the number of examples of a test that is decorated with `given`."""
+
+    def decorate(method):
+        test = settings(max_examples=whole // SHARE if SMALL else whole)(method)
+        test.sampled = True
+        return test
+
+    return decorate
 
 
 def has_sample(test):
-    """Return whether a test case may do less in `make test` than in other runs."""
+    """Return whether a test case does less in `make test` than in other runs."""
     method = getattr(test, test.id().rpartition(".")[2], None)
-    return is_hypothesis_test(method) or hasattr(method, "sampled")
+    return hasattr(method, "sampled")

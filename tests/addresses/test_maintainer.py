@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from errno import EPERM
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
@@ -296,7 +296,7 @@ class ExclusiveTests(ProviderCase):
         self.lifetimes.arm("ip", [A[1], *map(str, range(9999))], 10.0)
         assert_that(self.lifetimes.by(A), equal_to(8.5))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.floats(-5, 60), st.floats(0, 1.0), st.floats(0, 0.1))
     def test_address_never_outlives_its_grants(
         self, left: float, late: float, transit: float

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -39,7 +39,7 @@ class DefaultOwnerTests(SynchronousTestCase):
         assert_that({after[datum] for datum in moved}, equal_to({"s5"}))
         assert_that(len(moved), equal_to(5))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(
         servers=st.lists(st.sampled_from(NAMES), min_size=1, unique=True),
         others=st.lists(st.sampled_from(NAMES), min_size=1, unique=True),

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from fractions import Fraction
 
 from hamcrest import assert_that, empty, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,7 +14,6 @@ from flip.allocation.preferences import PlacementPreferences, weighted_shard
 from flip.allocation.topology import Placement, shard
 from tests.samples import examples
 
-seeded = settings(deadline=None, derandomize=True, max_examples=examples(200))
 Cluster = tuple[list[str], list[str], frozenset[str], PlacementPreferences]
 
 
@@ -93,7 +92,7 @@ class WeightTests(SynchronousTestCase):
         held = shard("123456789", "ABC", "AB", PlacementPreferences({"A": 2, "B": 1, "C": 3}))
         assert_that([len(held[server]) for server in "ABC"], equal_to([6, 3, 0]))
 
-    @seeded
+    @examples(200)
     @given(clusters(prefer=False))
     def test_shares_follow_sainte_lague_among_eligible_servers(self, cluster: Cluster) -> None:
         data, servers, eligible, preferences = cluster
@@ -103,7 +102,7 @@ class WeightTests(SynchronousTestCase):
         for server in servers:
             assert_that(len(held[server]), equal_to(fair.count(server)))
 
-    @seeded
+    @examples(200)
     @given(clusters(), st.integers(1, 10_000))
     def test_equal_weights_give_the_even_placement(self, cluster: Cluster, weight: int) -> None:
         data, servers, eligible, _ = cluster
@@ -140,12 +139,12 @@ class PreferenceTests(SynchronousTestCase):
 class PropertyTests(SynchronousTestCase):
     """Properties that hold for any weights and preferences."""
 
-    @seeded
+    @examples(200)
     @given(clusters(most=30))
     def test_placement_matches_the_reference_implementation(self, cluster: Cluster) -> None:
         assert_that(weighted_shard(*cluster), equal_to(reference_placement(*cluster)))
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_every_data_point_has_exactly_one_eligible_owner(self, cluster: Cluster) -> None:
         data, servers, eligible, _ = cluster
@@ -155,7 +154,7 @@ class PropertyTests(SynchronousTestCase):
         assert_that(sorted(owned), equal_to(sorted(data) if eligible else []))
         assert_that({server for server, points in held.items() if points} - eligible, empty())
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_eligible_servers_keep_their_default_and_preferred_data(self, cluster: Cluster) -> None:
         data, servers, eligible, preferences = cluster
@@ -168,7 +167,7 @@ class PropertyTests(SynchronousTestCase):
                 held[server][: len(default_owners[server])], equal_to(default_owners[server])
             )
 
-    @seeded
+    @examples(200)
     @given(clusters(), st.data())
     def test_first_failure_moves_only_the_data_of_the_failed_server(
         self, cluster: Cluster, choice: st.DataObject
@@ -180,7 +179,7 @@ class PropertyTests(SynchronousTestCase):
         for server in set(servers) - {dead}:
             assert_that(set(before[server]) - set(after[server]), empty())
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_placement_is_independent_of_set_and_mapping_order(self, cluster: Cluster) -> None:
         data, servers, eligible, preferences = cluster

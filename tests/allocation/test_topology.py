@@ -6,15 +6,13 @@ from collections.abc import Collection, Sequence
 from itertools import chain, combinations
 
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, is_in
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.allocation.topology import TOPOLOGIES, Placement, failover, replicate, shard
 from flip.config.declarations import ONE_OWNER, TYPES
 from tests.samples import examples
-
-seeded = settings(deadline=None, derandomize=True, max_examples=examples(200))
 
 
 @st.composite
@@ -115,14 +113,14 @@ class ShardTests(SynchronousTestCase):
                         equal_to(reference_placement(data, servers, eligible)),
                     )
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_large_clusters_match_the_reference_implementation(
         self, cluster: tuple[list[str], list[str], frozenset[str]]
     ) -> None:
         assert_that(shard(*cluster), equal_to(reference_placement(*cluster)))
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_every_data_point_has_exactly_one_eligible_owner(
         self, cluster: tuple[list[str], list[str], frozenset[str]]
@@ -135,7 +133,7 @@ class ShardTests(SynchronousTestCase):
         owners = {server for server, points in held.items() if points}
         assert_that(owners - eligible, empty())
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_loads_differ_by_at_most_one_with_larger_loads_first(
         self, cluster: tuple[list[str], list[str], frozenset[str]]
@@ -147,7 +145,7 @@ class ShardTests(SynchronousTestCase):
         if loads:
             assert_that(loads[0] - loads[-1], is_in([0, 1]))
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_eligible_servers_keep_their_default_data_first_and_in_order(
         self, cluster: tuple[list[str], list[str], frozenset[str]]
@@ -159,7 +157,7 @@ class ShardTests(SynchronousTestCase):
             taken = held[server][len(defaults[server]) :]
             assert_that(taken, equal_to(sorted(taken, key=data.index)))
 
-    @seeded
+    @examples(200)
     @given(clusters(), st.data())
     def test_first_failure_moves_only_the_data_of_the_failed_server(
         self, cluster: tuple[list[str], list[str], frozenset[str]], choice: st.DataObject
@@ -171,7 +169,7 @@ class ShardTests(SynchronousTestCase):
         for server in set(servers) - {dead}:
             assert_that(set(before[server]) - set(after[server]), empty())
 
-    @seeded
+    @examples(200)
     @given(clusters())
     def test_placement_is_deterministic_and_leaves_its_arguments_unchanged(
         self, cluster: tuple[list[str], list[str], frozenset[str]]

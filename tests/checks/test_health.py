@@ -10,7 +10,7 @@ from hamcrest import (
     has_length,
     string_contains_in_order,
 )
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
@@ -122,7 +122,7 @@ class RiseAndFallTests(HealthCase):
         assert_that(self.results("-+-++"), equal_to([unhealthy] * 4 + [healthy]))
         assert_that(self.events[-1][0], equal_to("fit"))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.integers(1, 4), st.integers(1, 4), st.text("+-", min_size=1, max_size=40))
     def test_state_follows_a_counter_of_consecutive_results(
         self, rise: int, fall: int, results: str

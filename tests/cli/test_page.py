@@ -7,7 +7,7 @@ import os
 import sys
 
 from hamcrest import assert_that, equal_to, less_than
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -54,7 +54,7 @@ class PageTests(SynchronousTestCase):
         self.page.table([["a long word"] * 8])
         assert_that(self.lines(), equal_to(["  ".join(["a lon..."] * 8)]))
 
-    @settings(derandomize=True, max_examples=examples(50))
+    @examples(50)
     @given(st.lists(st.lists(st.text(max_size=60), min_size=3, max_size=3), min_size=1))
     def test_any_three_column_table_fits_with_one_line_per_row(self, rows: list[list[str]]) -> None:
         file = io.StringIO()
@@ -123,7 +123,7 @@ class ListedTests(SynchronousTestCase):
         assert_that(listed(["abc", "def", "ghi"], 11), equal_to("3: abc, ..."))
         assert_that(listed(["abc", "def", "ghi"], 10), equal_to("3"))
 
-    @settings(derandomize=True, max_examples=examples(100))
+    @examples(100)
     @given(st.lists(st.text("ab", min_size=1), max_size=30), st.integers(8, 60))
     def test_result_never_exceeds_the_width(self, data: list[str], width: int) -> None:
         assert_that(len(listed(data, width)), less_than(width + 1))

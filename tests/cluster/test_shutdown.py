@@ -47,7 +47,7 @@ class ShutdownTestCase(ClusterTestCase):
 
 
 class SlowHookTests(ShutdownTestCase):
-    @settings(max_examples=8, deadline=None, derandomize=True, database=None)
+    @settings(max_examples=8)
     @given(st.integers(9, 14), st.booleans(), st.integers(1, 2), st.integers(1, 2), st.booleans())
     def test_stop_waits_for_queued_grouped_and_running_hooks(
         self, seconds, exclusive, points, members, running_alive

@@ -17,7 +17,7 @@ from hamcrest import (
     has_length,
     starts_with,
 )
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.config import Config
@@ -116,7 +116,7 @@ class ObstacleTests(ChangeCase):
         [refusal] = self.refused(lambda new: new.update(state_dir="/elsewhere"))
         assert_that(refusal, all_of(starts_with("state_dir: "), contains_string("restart")))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(before=st.integers(1, 9), first=st.integers(0, 9), after=st.integers(1, 9))
     def test_server_change_is_refused_exactly_if_quorums_can_be_disjoint(
         self, before: int, first: int, after: int

@@ -17,7 +17,7 @@ from hamcrest import (
     none,
     starts_with,
 )
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.config import Check
@@ -146,7 +146,7 @@ class CheckTests(ConfigurationCase):
         hint = "unknown setting; it belongs in cluster.system.NAME.check"
         assert_that(self.problems(), equal_to([f"cluster.system.ip.fall: {hint}"]))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.ip_addresses(v=6), st.integers(1, 65535))
     def test_any_bracketed_ipv6_address_and_port_is_parsed(self, address: Any, port: int) -> None:
         assert_that(host_and_port(f"[{address}]:{port}"), equal_to((str(address), port)))

@@ -7,7 +7,7 @@ import re
 from typing import Any
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -35,13 +35,13 @@ def commented(draw: st.DrawFn) -> tuple[Any, str]:
 class PlainTests(SynchronousTestCase):
     """`plain` blanks out comments and trailing commas."""
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(commented())
     def test_removing_comments_preserves_the_value(self, written: tuple[Any, str]) -> None:
         value, text = written
         assert_that(json.dumps(json.loads(plain(text))), equal_to(json.dumps(value)))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(anything)
     def test_standard_json_is_unchanged(self, value: Any) -> None:
         for text in (json.dumps(value), json.dumps(value, indent=1, ensure_ascii=False)):

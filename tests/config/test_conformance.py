@@ -1,7 +1,7 @@
 """`flip.config.validation.conformance` agrees with jsonschema."""
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -54,7 +54,7 @@ class ConformanceTests(SynchronousTestCase):
             for value in (*EDGES, *(limit + step for limit in limits for step in (-1, 0, 1))):
                 self.assert_agrees(value, one)
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(VALUES)
     def test_nested_values_get_the_same_verdict_as_in_jsonschema(self, value):
         for one in SCHEMAS:

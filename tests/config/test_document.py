@@ -146,7 +146,7 @@ class StrictnessTests(SynchronousTestCase):
     def test_arbitrary_bytes_raise_only_parse_errors(self, content: bytes) -> None:
         problem_in(content)
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(anything)
     def test_json_parses_to_the_same_value_as_with_the_json_module(self, value: Any) -> None:
         text = json.dumps(value)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from hamcrest import assert_that, contains_inanyorder, contains_string, empty, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -294,7 +294,7 @@ class PropertyTests(SynchronousTestCase):
         self.path.write_text(json.dumps(description, **style))
         return load(self.path, environ=ENVIRON)
 
-    @settings(max_examples=examples(150))
+    @examples(150)
     @given(nearly_good() | anything)
     def test_any_file_loads_or_gives_a_printable_report(self, description: Any) -> None:
         try:
@@ -305,7 +305,7 @@ class PropertyTests(SynchronousTestCase):
             lines = str(error).split("\n")
             assert_that([line for line in lines if not line.isprintable()], empty())
 
-    @settings(max_examples=examples(50))
+    @examples(50)
     @given(good())
     def test_values_of_a_valid_file_are_preserved(self, description: dict[str, Any]) -> None:
         config = self.load(description)
@@ -332,7 +332,7 @@ class PropertyTests(SynchronousTestCase):
                 if setting in system:
                     assert_that(found_system[setting], equal_to(system[setting]))
 
-    @settings(max_examples=examples(25))
+    @examples(25)
     @given(good(), st.randoms())
     def test_key_order_and_layout_do_not_change_the_result(
         self, description: dict[str, Any], rng: random.Random

@@ -3,7 +3,7 @@
 import copy
 
 from hamcrest import assert_that, contains_string, empty, equal_to, not_, same_instance
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -81,7 +81,7 @@ class MergeTests(SynchronousTestCase):
         assert_that(len(merge(base, ours, theirs).conflicts), equal_to(1))
         assert_that(differences(base, ours), equal_to(["cluster.system.s.config.data: changed"]))
 
-    @settings(derandomize=True, max_examples=examples(200))
+    @examples(200)
     @given(FILES, FILES, FILES)
     def test_merge_is_idempotent_and_keeps_one_sided_changes(self, base, ours, theirs):
         """The inputs are not modified."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from hamcrest import assert_that, close_to, empty, equal_to, greater_than, less_than, none
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant
@@ -193,7 +193,7 @@ class RenewalTests(ClaimantTestCase):
         self.answer("v1", first)
         assert_that(self.claimant.grants("a"), equal_to({"v1": 1001.0}))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.lists(st.tuples(st.sampled_from(VOTERS), st.floats(0, 2), st.booleans())))
     def test_permitted_exactly_while_a_quorum_of_grants_is_recent(
         self, steps: list[tuple[str, float, bool]]

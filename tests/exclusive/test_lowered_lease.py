@@ -1,7 +1,7 @@
 """A voter keeps each promise for the lease that was requested, and no longer (E3, E4)."""
 
 from hamcrest import assert_that, close_to, equal_to, greater_than_or_equal_to, has_length
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.exclusive.lease import claims_hash, kept, voters_hash
@@ -125,7 +125,7 @@ class LongerLeaseLeftTests(LoweredLeaseTestCase):
 
 
 class SequenceTests(LoweredLeaseTestCase):
-    @settings(max_examples=examples(300), deadline=None, derandomize=True)
+    @examples(300)
     @given(st.lists(STEPS, max_size=12))
     def test_memory_and_store_cover_every_promise(self, steps):
         """Every release starts from the stored lease, so this also covers a downgrade."""

@@ -7,7 +7,7 @@ import math
 import sys
 
 from hamcrest import assert_that, close_to, empty, equal_to, has_length
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -583,7 +583,7 @@ class InvariantTests(SynchronousTestCase):
         max_size=30,
     )
 
-    @settings(max_examples=examples(500), deadline=None)
+    @examples(500)
     @given(steps=STEPS)
     def test_every_order_ends_once_and_nothing_stays_active(
         self, steps: list[tuple[object, ...]]

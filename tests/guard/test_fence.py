@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than, less_than, none
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -114,7 +114,7 @@ class Host:
 
 
 class RuleTests(SynchronousTestCase):
-    @settings(max_examples=examples(500))
+    @examples(500)
     @given(st.lists(STEPS, min_size=10, max_size=40), st.sampled_from(HOSTS))
     def test_device_is_armed_exactly_while_something_is_active_and_expires_in_time(
         self, steps, kind

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -64,7 +64,7 @@ REPORTS = st.one_of(
 class MessageTests(SynchronousTestCase):
     """Orders and reports."""
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(ORDERS)
     def test_order_round_trips_as_one_line(self, order: Order) -> None:
         line = encode(order)

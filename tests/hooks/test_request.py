@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from hamcrest import assert_that, contains_string, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -62,7 +62,7 @@ class RequestTests(SynchronousTestCase):
         for arguments in ((), ("192.0.2.1",), ("192.0.2.1", "{}", "x")):
             assert_that(self.refusal(*arguments), contains_string("expected an address and a"))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.text(), st.text() | st.recursive(st.none() | st.text(), st.lists).map(json.dumps))
     def test_any_arguments_yield_a_request_or_a_hook_error(self, datum: str, config: str) -> None:
         try:

@@ -4,7 +4,7 @@ import subprocess
 import tempfile
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length
-from hypothesis import given, seed, settings
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flip.importer import script_effects
@@ -268,8 +268,7 @@ class PrivilegeTests(ScriptCase):
         argv = self.script(f"{self.directory}/check.sh")
         assert_that(effects(argv).sources, has_length(2))
 
-    @seed(1)
-    @settings(max_examples=60, deadline=None, database=None)
+    @settings(max_examples=60)
     @given(st.lists(st.sampled_from([*"'\"`()\\;&|#>\n ", "$(", "kill keepalived", "sh -c "])))
     def test_no_text_is_an_error(self, pieces):
         for obstacle in lost_failovers(["sh", "-c", "".join(pieces)]):

@@ -4,7 +4,7 @@ import json
 import os
 
 from hamcrest import assert_that, contains_string, equal_to, has_length, is_not
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.importer import report, vippy
@@ -50,13 +50,13 @@ class SecretTests(FileTestCase):
         one, other = (self.output(convert, options, text.replace(MARK, it)) for it in ("QZ", "WY"))
         assert_that(one, equal_to(other))
 
-    @settings(max_examples=examples(500))
+    @examples(500)
     @given(st.sampled_from(KEEPALIVED_LINES), SECRETS)
     def test_password_of_keepalived_has_no_influence_on_the_output(self, line, secret):
         text = instance(line).replace(";", "\n").replace("SECRET", secret)
         self.assert_independent(conversion.convert, PAIR, text)
 
-    @settings(max_examples=examples(500))
+    @examples(500)
     @given(st.sampled_from(VIPPY_LINES), SECRETS, st.sampled_from(("", "error ")))
     def test_secret_of_vippy_has_no_influence_on_the_output(self, line, secret, error):
         text = f"{{{error}{line.replace('SECRET', secret)} {VIPPY_REST}}}"

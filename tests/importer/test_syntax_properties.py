@@ -3,7 +3,7 @@
 import json
 
 from hamcrest import assert_that, equal_to, less_than_or_equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from flip.importer.source import ImportRefused, Location, importable_format
@@ -12,8 +12,6 @@ from flip.importer.syntax_scripts import split_script
 from flip.importer.vippy_syntax import parse_literal
 from tests.importer.files import FileTestCase, shape
 from tests.samples import examples
-
-seeded = settings(derandomize=True, max_examples=100, database=None)
 
 WORDS = st.text("abé01./:-", min_size=1, max_size=5)
 STATEMENTS = st.lists(WORDS, min_size=1, max_size=3).map(" ".join)
@@ -60,7 +58,7 @@ class PropertyTests(FileTestCase):
     def read(self, lines, host=None):
         return shape(parse(self.write("\n".join(lines)), host).directives)
 
-    @settings(seeded, max_examples=examples(100))
+    @examples(100)
     @given(TREES, st.randoms(use_true_random=False), st.sampled_from(("utf-8-sig", "utf-16")))
     def test_any_layout_gives_the_same_tree_and_correct_line_numbers(self, tree, random, code):
         text, numbers, previous = "", [], "{"
@@ -74,7 +72,7 @@ class PropertyTests(FileTestCase):
         assert_that(shape(directives), equal_to(tree))
         assert_that([one.location.line for one in flattened(directives)], equal_to(numbers))
 
-    @settings(seeded, max_examples=examples(100))
+    @examples(100)
     @given(TREES, st.data())
     def test_any_lines_can_move_into_an_include_or_a_variable(self, tree, data):
         lines = list(lines_of(tree))
@@ -85,21 +83,20 @@ class PropertyTests(FileTestCase):
         assert_that(self.read([*before, "include part", *after]), equal_to(tree))
         assert_that(self.read([definition, *before, "$PART", *after]), equal_to(tree))
 
-    @settings(seeded, max_examples=examples(100))
+    @examples(100)
     @given(TREES, TREES)
     def test_each_host_reads_its_own_lines(self, first, second):
         lines = [f"@a {line}" for line in lines_of(first)]
         lines += [f"@^a {line}" for line in lines_of(second)]
         assert_that((self.read(lines, "a"), self.read(lines, "b")), equal_to((first, second)))
 
-    @settings(seeded, max_examples=examples(100))
+    @examples(100)
     @given(TREES, st.data())
     def test_a_lost_brace_is_noticed(self, tree, data):
         lines = list(lines_of([("a", tree)]))
         del lines[data.draw(st.sampled_from([n for n, one in enumerate(lines) if one in "{}"]))]
         self.assertRaises(ImportRefused, self.read, lines)
 
-    @seeded
     @given(st.lists(st.text("a é'\"\\$|", max_size=5), max_size=4))
     def test_any_arguments_can_be_written(self, arguments):
         def quoted(text):
@@ -109,13 +106,13 @@ class PropertyTests(FileTestCase):
         script = split_script(f"script {quoted(command)}", Location("file"))
         assert_that((script.argv, script.needs_shell), equal_to((("a", *arguments), False)))
 
-    @settings(seeded, max_examples=examples(100))
+    @examples(100)
     @given(JSON, st.booleans(), st.sampled_from((None, 1)))
     def test_json_is_a_vippy_literal(self, value, escaped, indent):
         path = self.write(json.dumps(value, ensure_ascii=escaped, indent=indent))
         assert_that(unlocated(parse_literal(path)), equal_to(value))
 
-    @settings(seeded, max_examples=examples(300))
+    @examples(300)
     @given(SOUP | st.binary(max_size=30))
     def test_anything_is_read_or_refused_at_one_of_its_lines(self, content):
         path = self.write(content)

@@ -1,7 +1,7 @@
 """Tests for `flip.journal.event_history`."""
 
 from hamcrest import assert_that, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -12,7 +12,6 @@ SIZES = st.integers(0, 4 * BLOCK)
 
 
 class EventHistoryTests(SynchronousTestCase):
-    @settings(derandomize=True, deadline=None)
     @given(SIZES, SIZES, SIZES)
     def test_history_reads_like_a_list(self, count, after, limit):
         about = EventDetails("ip", ("a", "b"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -37,7 +37,7 @@ def damaged(datagram: bytes, damage: list[tuple[int, int | None]]) -> bytes:
 class DamageTests(SynchronousTestCase):
     """Corrupted replies, dumps and notifications."""
 
-    @settings(max_examples=examples(150), deadline=None, derandomize=True)
+    @examples(150)
     @given(st.lists(damages, min_size=1, max_size=12), damages)
     def test_corruption_ends_each_change_with_success_or_an_address_error(
         self, answers: list[list[tuple[int, int | None]]], news: list[tuple[int, int | None]]

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 
 from hamcrest import assert_that, equal_to, instance_of
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -167,7 +167,7 @@ class ReplyTests(SynchronousTestCase):
 class PropertyTests(SynchronousTestCase):
     """Properties of all addresses and all byte strings."""
 
-    @settings(max_examples=examples(300), deadline=None)
+    @examples(300)
     @given(
         places(),
         st.integers(1, 2**31 - 1),
@@ -187,13 +187,13 @@ class PropertyTests(SynchronousTestCase):
             equal_to((number, *address[1:], 0, valid, whole, True, 0, None, 0)),
         )
 
-    @settings(max_examples=examples(300), deadline=None)
+    @examples(300)
     @given(addresses6)
     def test_ipv6_spelling_matches_ipaddress(self, ip: str) -> None:
         packed = ipaddress.ip_address(ip).packed
         assert_that(rtnetlink.format_ip(socket.AF_INET6, packed), equal_to(ip))
 
-    @settings(max_examples=examples(300), deadline=None)
+    @examples(300)
     @given(st.lists(st.tuples(st.integers(0, 0xFFFF), st.integers(0, 0xFFFF), st.binary())))
     def test_concatenated_requests_are_split_unchanged(
         self, requests: list[tuple[int, int, bytes]]
@@ -205,19 +205,19 @@ class PropertyTests(SynchronousTestCase):
         asked = [(kind, flags | 1, payload) for kind, flags, payload in requests]
         assert_that(found, equal_to(asked))
 
-    @settings(max_examples=examples(300), deadline=None)
+    @examples(300)
     @given(st.dictionaries(st.integers(0, 0x3FFF), st.binary(max_size=300)))
     def test_attributes_survive_encoding_and_decoding(self, values: dict[int, bytes]) -> None:
         data = b"".join(messages.attribute(kind, value) for kind, value in values.items())
         found = messages.attributes(memoryview(data))
         assert_that({kind: bytes(value) for kind, value in found.items()}, equal_to(values))
 
-    @settings(max_examples=examples(1000), deadline=None)
+    @examples(1000)
     @given(st.binary(max_size=200))
     def test_random_bytes_raise_only_malformed_message(self, data: bytes) -> None:
         self.read_all(data)
 
-    @settings(max_examples=examples(1000), deadline=None)
+    @examples(1000)
     @given(places(), st.data())
     def test_corrupted_message_raises_only_malformed_message(
         self, address: Address, data: st.DataObject

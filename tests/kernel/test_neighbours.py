@@ -14,7 +14,7 @@ from hamcrest import (
     has_length,
     string_contains_in_order,
 )
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
@@ -486,7 +486,7 @@ class ParseTests(SynchronousTestCase):
         for broken in (message[:-1], b"\x87" + message[1:], message[:25] + b"\0" + message[26:]):
             assert_that(probe.read_advertisement(broken), equal_to(None))
 
-    @settings(max_examples=examples(500), deadline=None)
+    @examples(500)
     @given(st.binary(max_size=120))
     @example(advertisement(OTHER_MAC, OWN6)[:24] + b"\2\0")
     def test_random_bytes_are_parsed_or_ignored(self, data: bytes) -> None:

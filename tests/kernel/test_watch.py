@@ -443,7 +443,7 @@ class OverrunTests(NotificationTestCase):
         self.harness.advance()
         assert_that(self.kernel.addresses(), empty())
 
-    @settings(max_examples=60, deadline=None)
+    @settings(max_examples=60)
     @given(st.lists(st.binary(max_size=120), max_size=5))
     def test_table_recovers_from_random_datagrams(self, datagrams: list[bytes]) -> None:
         harness = Harness()
@@ -469,7 +469,7 @@ class HistoryTests(SynchronousTestCase):
         max_size=25,
     )
 
-    @settings(max_examples=examples(150), deadline=None)
+    @examples(150)
     @given(STEPS)
     def test_table_and_notifications_match_the_kernel_after_any_history(
         self, steps: list[tuple[str, int, int]]

@@ -326,7 +326,7 @@ class InvalidPacketTests(NodeTestCase):
 class HostileMemberTests(NodeTestCase):
     """A member with the key may lie, but not crash a node or make it grow without bound."""
 
-    @settings(max_examples=examples(200))
+    @examples(200)
     @given(st.integers(0, 8), st.lists(nonsense, max_size=6))
     def test_arbitrary_values_are_accepted_or_counted_as_malformed(
         self, tag: int, fields: list[Any]
@@ -494,7 +494,7 @@ class HostileMemberTests(NodeTestCase):
 class PacketSizeTests(SynchronousTestCase):
     """Packets stay within `max_packet`."""
 
-    @settings(max_examples=examples(60))
+    @examples(60)
     @given(st.data())
     def test_packets_fit_and_every_record_is_sendable_for_any_roster(
         self, data: st.DataObject

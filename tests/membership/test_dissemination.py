@@ -15,7 +15,7 @@ from hamcrest import (
     has_length,
     less_than_or_equal_to,
 )
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -201,7 +201,7 @@ class SizeTests(SynchronousTestCase):
                     sent |= set(update.voters)
         assert_that(sent, equal_to(set(ids[2:200])))
 
-    @settings(max_examples=examples(60))
+    @examples(60)
     @given(st.data())
     def test_updates_never_exceed_the_available_room(self, data: st.DataObject) -> None:
         room = data.draw(st.integers(150, 600))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from hamcrest import assert_that, contains_exactly, empty, equal_to, has_properties, is_, none
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -83,7 +83,7 @@ class TieTests(SynchronousTestCase):
 class MergeLawTests(SynchronousTestCase):
     """Any order, grouping and repetition of any updates ends in the same state."""
 
-    @settings(max_examples=examples(300))
+    @examples(300)
     @given(st.lists(updates(), max_size=8), st.randoms(use_true_random=False))
     def test_merge_is_unaffected_by_order_duplicates_and_relaying(
         self, items: list[Update], rng: Any
@@ -102,7 +102,7 @@ class MergeLawTests(SynchronousTestCase):
             assert_that(known(view), equal_to(known(plain)))
             assert_that(view.digest, equal_to(plain.digest))
 
-    @settings(max_examples=examples(200))
+    @examples(200)
     @given(
         st.lists(st.one_of(updates(), st.tuples(st.sampled_from("bc"), st.integers(0, 6)))),
         st.randoms(use_true_random=False),
@@ -118,7 +118,7 @@ class MergeLawTests(SynchronousTestCase):
             rng.shuffle(items)
         assert_that(known(shuffled), equal_to(known(plain)))
 
-    @settings(max_examples=examples(200))
+    @examples(200)
     @given(st.lists(updates(), max_size=4), st.lists(updates(), max_size=4))
     def test_digests_are_equal_exactly_when_records_and_votes_are(
         self, mine: list[Update], yours: list[Update]
@@ -132,7 +132,7 @@ class MergeLawTests(SynchronousTestCase):
         )
         assert_that(one.digest == other.digest, is_(same))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.lists(updates(), max_size=8))
     def test_merging_known_updates_changes_nothing(self, items: list[Update]) -> None:
         view = roster()

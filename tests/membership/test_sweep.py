@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterable
 
 from hamcrest import assert_that, empty, equal_to, has_item, has_length
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -95,7 +95,7 @@ class SweepTests(SynchronousTestCase):
                 fixture.sweep.ended(member, missed=True)
         assert_that(fixture.rounds, has_length(1))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.integers(0, 300), st.randoms(use_true_random=False), st.floats(0, 1))
     def test_sweep_always_ends_and_repeats_no_member(
         self, count: int, rng: random.Random, dead_share: float

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -56,7 +56,7 @@ class UniqueQueueTests(SynchronousTestCase):
         self.due.mark("b")
         assert_that([self.taken(), self.clock.getDelayedCalls()], equal_to([[], []]))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.lists(st.lists(st.integers(0, 3 * SHARE).map(str), max_size=40), max_size=20))
     def test_every_marked_item_is_taken(self, marks: list[list[str]]) -> None:
         self.setUp()

@@ -145,11 +145,5 @@ class ModelTests(SynchronousTestCase):
     @sampled(20, small=4)
     def test_changes_persist_until_a_request_reverts_them(self, runs):
         """A successful reload also commits all of its edits."""
-        chosen = settings(
-            derandomize=True,
-            max_examples=runs,
-            stateful_step_count=20,
-            database=None,
-            phases=[Phase.generate],
-        )
+        chosen = settings(max_examples=runs, stateful_step_count=20, phases=[Phase.generate])
         run_state_machine_as_test(Model, settings=chosen)

@@ -16,7 +16,7 @@ from hamcrest import (
     less_than,
     raises,
 )
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -62,7 +62,7 @@ def body(*, digest: bytes = data_digest(DATA["ip"]), bits: Any = None, names: An
 class IncrementalTests(SynchronousTestCase):
     """Incremental encoding and decoding give the same result as starting from scratch."""
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(claimed, claimed)
     def test_incremental_decoding_is_exact_and_finds_each_difference_once(
         self, first: Claims, second: Claims
@@ -75,7 +75,7 @@ class IncrementalTests(SynchronousTestCase):
         expected = sorted(one for one in {*old, *new} if old.get(one) != new.get(one))
         assert_that(sorted(differing(old, new)), equal_to(expected))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(st.lists(st.dictionaries(st.sampled_from([*DATA["ip"], "x"]), phases | st.none())))
     def test_amended_claims_encode_and_decode_like_plain_ones(
         self, steps: list[dict[str, Phase | None]]
@@ -103,13 +103,13 @@ class IncrementalTests(SynchronousTestCase):
 class ClaimsTests(SynchronousTestCase):
     """Encoding and decoding."""
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(claimed)
     def test_claims_round_trip_for_configured_and_unknown_data_points(self, claims: Claims) -> None:
         read = decode_claims(encode_claims(claims, DATA), LISTS)
         assert_that(read, equal_to({system: of for system, of in claims.items() if of}))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(claimed, st.integers(0))
     def test_encoding_is_independent_of_insertion_order(self, claims: Claims, seed: int) -> None:
         rng = random.Random(seed)
@@ -122,14 +122,14 @@ class ClaimsTests(SynchronousTestCase):
         same = shuffled({system: shuffled(of) for system, of in claims.items()})
         assert_that(encode_claims(same, DATA), equal_to(encode_claims(claims, DATA)))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(claimed, claimed)
     def test_encodings_are_equal_exactly_when_claims_are(self, one: Claims, other: Claims) -> None:
         known = [{system: of for system, of in claims.items() if of} for claims in (one, other)]
         same = encode_claims(one, DATA) == encode_claims(other, DATA)
         assert_that(same, equal_to(known[0] == known[1]))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(claimed)
     def test_claims_round_trip_over_former_lists(self, claims: Claims) -> None:
         former = {
@@ -202,7 +202,7 @@ class MalformedClaimsTests(SynchronousTestCase):
         """Assert that decoding the body raises `MalformedPacket`."""
         assert_that(calling(decode_claims).with_args(encoded, LISTS), raises(MalformedPacket))
 
-    @settings(max_examples=examples(200))
+    @examples(200)
     @given(st.binary(max_size=40) | nonsense.map(pack))
     def test_random_input_raises_only_expected_printable_errors(self, encoded: bytes) -> None:
         for decode in (lambda: decode_claims(encoded, LISTS), lambda: list_digests(encoded)):

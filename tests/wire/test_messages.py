@@ -55,12 +55,12 @@ BARE_RECORD = ["a", 5, 6, 1, 4, 3, b"config"]
 class CodecTests(SynchronousTestCase):
     """Encoding and decoding."""
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(datagrams)
     def test_udp_messages_round_trip(self, message: Datagram) -> None:
         assert_that(decode_datagram(encode(message)), equal_to(message))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(sync_messages)
     def test_tcp_messages_round_trip(self, message: SyncMessage) -> None:
         assert_that(decode_sync(encode(message)), equal_to(message))
@@ -136,14 +136,14 @@ class CodecTests(SynchronousTestCase):
 class RollingUpgradeTests(SynchronousTestCase):
     """Compatibility with older and newer versions."""
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(datagrams, st.lists(nonsense, min_size=1, max_size=3))
     def test_extra_fields_in_udp_messages_are_ignored(
         self, message: Datagram, more: list[Any]
     ) -> None:
         assert_that(decode_datagram(pack([*unpack(encode(message)), *more])), equal_to(message))
 
-    @settings(max_examples=examples(100))
+    @examples(100)
     @given(sync_messages, st.lists(nonsense, min_size=1, max_size=3))
     def test_extra_fields_in_tcp_messages_are_ignored(
         self, message: SyncMessage, more: list[Any]
@@ -241,12 +241,12 @@ class MalformedMessageTests(SynchronousTestCase):
     def test_random_bytes_decode_or_are_refused(self, payload: bytes) -> None:
         self.decode(payload)
 
-    @settings(max_examples=examples(200))
+    @examples(200)
     @given(st.integers(0, 12), st.lists(nonsense, max_size=9))
     def test_random_values_do_not_crash(self, tag: int, fields: list[Any]) -> None:
         self.decode(pack([tag, *fields]))
 
-    @settings(max_examples=examples(200))
+    @examples(200)
     @given(datagrams | sync_messages, st.data())
     def test_corrupted_or_truncated_messages_decode_or_are_refused(
         self, message: Any, data: st.DataObject

@@ -4,7 +4,7 @@ import contextlib
 import zlib
 
 from hamcrest import assert_that, equal_to, none, not_
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -30,7 +30,7 @@ class SummaryTests(SynchronousTestCase):
     def test_round_trip(self):
         assert_that(decode_summary(encode_summary(SUMMARY)), equal_to(SUMMARY))
 
-    @settings(max_examples=examples(200), derandomize=True)
+    @examples(200)
     @given(st.binary(max_size=40))
     def test_other_content_raises_only_the_documented_error(self, content):
         for candidate in (content, zlib.compress(content)):
