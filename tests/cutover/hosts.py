@@ -82,31 +82,35 @@ class Lan:
 
     def observe(self):
         """Let the daemons act, and note what is wrong."""
-        hosts = self.hosts.values()
         for ip, home in self.homes.items():
             owner = self.hosts[home]
-            rivals = [one for one in hosts if one.running and one is not owner and ip in one.served]
-            if owner.running and ip in owner.served and not rivals:
-                owner.added.add(ip)
-                self._vacant.pop(ip, None)
-            elif owner.running & {name for one in rivals for name in one.running}:
-                if owner.preempts or not any(ip in one.added for one in rivals):
-                    owner.added.add(ip)
-                    self._vacant.pop(ip, None)
-                    for one in rivals:
-                        one.added.discard(ip)
-            elif not rivals:
-                self._vacant.pop(ip, None)
-            else:
-                if owner.running:
-                    owner.added.add(ip)
-                if self.now - self._vacant.setdefault(ip, self.now) >= rivals[0].takeover:
-                    rivals[0].take(ip)
+            self._elect(ip, owner)
             if not owner.dead and ip not in owner.added | owner.held:
                 self.violations.add(f"{home} does not answer for {ip}")
-        for host in hosts:
+        for host in self.hosts.values():
             if len(host.running) > 1:
                 self.violations.add(f"two daemons run on {host.id}")
+
+    def _elect(self, ip, owner):
+        """Add and remove a VIP as the running daemons would."""
+        hosts = self.hosts.values()
+        rivals = [one for one in hosts if one.running and one is not owner and ip in one.served]
+        if owner.running and ip in owner.served and not rivals:
+            owner.added.add(ip)
+            self._vacant.pop(ip, None)
+        elif owner.running & {name for one in rivals for name in one.running}:
+            if owner.preempts or not any(ip in one.added for one in rivals):
+                owner.added.add(ip)
+                self._vacant.pop(ip, None)
+                for one in rivals:
+                    one.added.discard(ip)
+        elif not rivals:
+            self._vacant.pop(ip, None)
+        else:
+            if owner.running:
+                owner.added.add(ip)
+            if self.now - self._vacant.setdefault(ip, self.now) >= rivals[0].takeover:
+                rivals[0].take(ip)
 
 
 class FakeHost:

@@ -130,13 +130,21 @@ def _watches(instances, system):
             if math.dist(watch.debounce, new) > 0.002:
                 yield "debounce", f"{watch} became {new}", [watch.name], "interface_up_down_delays"
         elif watch.timing:
-            for name in ("timing", "streaks", "starts_failed", "user"):
-                needs_user = watch.probe[0] == "run"  # any user can list processes
-                values = [getattr(it, name) for it in same]
-                if getattr(watch, name) not in values and (name != "user" or needs_user):
-                    yield f"script {name}", f"{watch} became {values}", *about
+            yield from _script_settings(watch, same, about)
         elif not any(_outlasts(polled, watch.debounce) for polled in same):
             yield "process delays", f"{watch} became {same}", *about
+    yield from _new_watches(old, system)
+
+
+def _script_settings(watch, counterparts, about):
+    needs_user = watch.probe[0] == "run"  # any user can list processes
+    for name in ("timing", "streaks", "starts_failed", "user"):
+        values = [getattr(counterpart, name) for counterpart in counterparts]
+        if getattr(watch, name) not in values and (name != "user" or needs_user):
+            yield f"script {name}", f"{watch} became {values}", *about
+
+
+def _new_watches(old, system):
     for watch in system.watches:
         if not any(it[:3:2] == watch[:3:2] and (watch.weight or not it.weight) for it in old):
             yield "new check", f"only flip has {watch}", [watch.name]

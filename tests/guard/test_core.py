@@ -570,6 +570,69 @@ class LockTests(GuardCoreTestCase):
             assert_that(self.guard.lock.noted[A], equal_to((0.0, None)))
 
 
+class GuardRun:
+    """Applies steps to a guard, and tracks what its hooks have done.
+
+    :ivar live: the data points for which `alive` has started and no `down` has succeeded since.
+    :ivar numbers: the numbers of all orders.
+    """
+
+    def __init__(self) -> None:
+        self.guard = GuardHarness()
+        self.live: set[str] = set()
+        self.numbers: list[int] = []
+
+    def step(self, step: tuple[object, ...]) -> None:
+        guard = self.guard
+        match step:
+            case ("alive" | "down" as event, str(datum)):
+                self.numbers.append(guard.order(event, datum))
+            case ("arm", str(datum), float(after)):
+                guard.arm(("ip", datum), after=after)
+            case ("disarm", str(datum)) if datum not in self.live:
+                guard.core.receive(Disarm((("ip", datum),)))
+            case ("kill", str(datum)):
+                guard.core.receive(Kill(("ip", datum)))
+            case ("end", str(datum), bool(good)) if datum in guard.hooks.running:
+                self._end(datum, good=good)
+            case ("wait", float(seconds)):
+                guard.wait(seconds)
+        self._track_started()
+
+    def end_all_hooks(self) -> None:
+        """Let hooks succeed until no further one starts."""
+        while self.guard.hooks.running:
+            self._end(next(iter(self.guard.hooks.running)), good=True)
+            self._track_started()
+
+    def lose_daemon(self) -> None:
+        """Lose the daemon, and let hooks succeed until the guard has finished."""
+        self.guard.core.lost()
+        for _ in range(100):
+            self.guard.wait(0.6)
+            self._track_started()
+            for datum in list(self.guard.hooks.running):
+                self._end(datum, good=True)
+            self._track_started()
+            if self.guard.core.finished:
+                break
+
+    def _end(self, datum: str, *, good: bool) -> None:
+        hooks = self.guard.hooks
+        _, call = hooks.running[datum]
+        killed = any(signal.endswith(datum) for signal in hooks.signals)
+        self.guard.end(datum, None if good else "exit status 1")
+        hooks.signals = [signal for signal in hooks.signals if not signal.endswith(datum)]
+        if call.event == "down" and good and not killed:
+            self.live.discard(datum)
+
+    def _track_started(self) -> None:
+        for hook in self.guard.take_started():
+            event, datum = hook.split()
+            if event == "alive":
+                self.live.add(datum)
+
+
 class InvariantTests(SynchronousTestCase):
     """Arbitrary sequences of orders and hook results."""
 
@@ -588,56 +651,14 @@ class InvariantTests(SynchronousTestCase):
     def test_every_order_ends_once_and_nothing_stays_active(
         self, steps: list[tuple[object, ...]]
     ) -> None:
-        """Hooks of a data point never overlap. `live` has the data points for which `alive` started
-        and no `down` has succeeded since; it must be empty once the daemon is lost and hooks
-        succeed.
-        """
-        guard = GuardHarness()
-        live: set[str] = set()
-        numbers = []
-
-        def end(datum: str, *, good: bool) -> None:
-            _, call = guard.hooks.running[datum]
-            killed = any(signal.endswith(datum) for signal in guard.hooks.signals)
-            guard.end(datum, None if good else "exit status 1")
-            guard.hooks.signals = [s for s in guard.hooks.signals if not s.endswith(datum)]
-            if call.event == "down" and good and not killed:
-                live.discard(datum)
-
-        def track_started() -> None:
-            for hook in guard.take_started():
-                event, datum = hook.split()
-                if event == "alive":
-                    live.add(datum)
-
+        """Hooks of a data point never overlap, and all are released once the daemon is lost."""
+        run = GuardRun()
+        guard = run.guard
         for step in steps:
-            match step:
-                case ("alive" | "down" as event, str(datum)):
-                    numbers.append(guard.order(event, datum))
-                case ("arm", str(datum), float(after)):
-                    guard.arm(("ip", datum), after=after)
-                case ("disarm", str(datum)) if datum not in live:
-                    guard.core.receive(Disarm((("ip", datum),)))
-                case ("kill", str(datum)):
-                    guard.core.receive(Kill(("ip", datum)))
-                case ("end", str(datum), bool(good)) if datum in guard.hooks.running:
-                    end(datum, good=good)
-                case ("wait", float(seconds)):
-                    guard.wait(seconds)
-            track_started()
-        while guard.hooks.running:
-            end(next(iter(guard.hooks.running)), good=True)
-            track_started()
-        assert_that([n for n in numbers if len(guard.ended(n)) != 1], empty())
-        guard.core.lost()
-        for _ in range(100):
-            guard.wait(0.6)
-            track_started()
-            for datum in list(guard.hooks.running):
-                end(datum, good=True)
-            track_started()
-            if guard.core.finished:
-                break
-        assert_that((guard.core.finished, live), equal_to((True, set())))
+            run.step(step)
+        run.end_all_hooks()
+        assert_that([n for n in run.numbers if len(guard.ended(n)) != 1], empty())
+        run.lose_daemon()
+        assert_that((guard.core.finished, run.live), equal_to((True, set())))
         due = guard.core.due()
         assert_that(due is None or due < math.inf, equal_to(True))

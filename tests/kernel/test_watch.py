@@ -469,6 +469,27 @@ class HistoryTests(SynchronousTestCase):
         max_size=25,
     )
 
+    def take_step(self, harness: Harness, what: str, number: int, host_number: int) -> None:
+        host = harness.host
+        place: Place = (number, bytes((10, 0, 0, host_number)), 32)
+        name = f"eth{number % 2}"
+        free = all(link.name != name for link in host.links.values())
+        if what == "put" and number in host.links:
+            host.add(place)
+        elif what == "remove" and place in host.addresses:
+            host.remove(place)
+        elif what == "link" and (number in host.links or free):
+            old = host.links.get(number, Interface(name))
+            host.set_link(number, old._replace(flags=old.flags ^ RUNNING))
+        elif what == "unlink" and number in host.links:
+            host.remove_link(number)
+        elif what == "lose":
+            host.lose_notifications(kept=host_number - 1)
+        elif what == "turn":
+            harness.advance()
+        elif what == "apply":
+            harness.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
+
     @examples(150)
     @given(STEPS)
     def test_table_and_notifications_match_the_kernel_after_any_history(
@@ -477,25 +498,8 @@ class HistoryTests(SynchronousTestCase):
         harness = Harness()
         host = harness.host
         self.successResultOf(harness.kernel.start())
-        for what, number, host_number in steps:
-            place: Place = (number, bytes((10, 0, 0, host_number)), 32)
-            name = f"eth{number % 2}"
-            free = all(link.name != name for link in host.links.values())
-            if what == "put" and number in host.links:
-                host.add(place)
-            elif what == "remove" and place in host.addresses:
-                host.remove(place)
-            elif what == "link" and (number in host.links or free):
-                old = host.links.get(number, Interface(name))
-                host.set_link(number, old._replace(flags=old.flags ^ RUNNING))
-            elif what == "unlink" and number in host.links:
-                host.remove_link(number)
-            elif what == "lose":
-                host.lose_notifications(kept=host_number - 1)
-            elif what == "turn":
-                harness.advance()
-            elif what == "apply":
-                harness.kernel.apply([AddAddress(Address(name, f"10.0.0.{host_number}", 32), 9)])
+        for step in steps:
+            self.take_step(harness, *step)
         harness.advance()
         notified: set[object] = set()
         for kind, item, *_ in harness.observer.events:

@@ -184,8 +184,8 @@ def play(seed):
     return [*faults, f"{settings} after {state.faults}"] if faults else []
 
 
-def compare(rng, world, before, file):
-    truth, after = Truth(world), validated(file)
+def disturb(rng, world, before, after):
+    """Let the cluster become stable, sometimes with slow hooks or failed links."""
     slow = rng.random() < 0.3 and may_be_slow(before, after)
     for machine in world.machines.values() if slow else ():
         machine.hook_time = Uniform(SLOW, SLOW)
@@ -194,6 +194,11 @@ def compare(rng, world, before, file):
         for machine in rng.sample([*world.machines.values()], rng.choice([1, len(before.servers)])):
             machine.stack.set_link("eth0", up=False)
     world.run(3 + 6 * slow)
+
+
+def compare(rng, world, before, file):
+    truth, after = Truth(world), validated(file)
+    disturb(rng, world, before, after)
     prepare_hosts(rng, world, before, after)
     running = [id for id, machine in world.machines.items() if machine.running]
     id = rng.choice([one for one in running if one in after.servers] or running)

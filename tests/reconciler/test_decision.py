@@ -18,6 +18,10 @@ HOOK_STEPS = (Step.TAKE, Step.RELEASE)  # the steps that run hooks
 
 def _possible(now: Situation) -> bool:
     """Return whether a situation can occur, given that its flags depend on one another."""
+    return _possible_rivals(now) and _possible_phase(now)
+
+
+def _possible_rivals(now: Situation) -> bool:
     if now.blocked and not now.contested:
         return False
     if now.served_elsewhere and not now.contested:
@@ -28,8 +32,10 @@ def _possible(now: Situation) -> bool:
         return False  # vacuously true without rivals
     if now.outranked and now.planning and (now.phase is not Phase.TAKING or now.started):
         return False  # a present member's configuration outranks this one
-    if now.heir_ready and now.wanted:
-        return False  # the topology names one member
+    return not (now.heir_ready and now.wanted)  # the topology names one member
+
+
+def _possible_phase(now: Situation) -> bool:
     if now.phase is None and (now.started or now.failed or now.outdated):
         return False
     if now.begun and not (now.phase is Phase.TAKING and now.started):
