@@ -159,6 +159,7 @@ class Daemon(MultiService):
         further: dict[str, Command] = {
             "apply": node.config_commands.apply,
             "config": node.config_commands.config,
+            "plan": node.config_commands.plan,
             "first-revision": node.config_commands.first_revision,
             "revisions": history.answer,
             "drop-key": node.config_commands.drop_key,

@@ -135,7 +135,7 @@ def add_placement(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--file-only",
         action="store_true",
-        help="ignore the committed configuration and placement of a node on this host",
+        help="use only the file, and ignore any node on this host",
     )
 
 

@@ -9,20 +9,21 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from flip.cli.local_nodes import files_here
+from flip.cli.local_nodes import STATUS_TIMEOUT, answering_sockets, files_here
 from flip.config import Config
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.merge import merge
 from flip.config.loading import OWNERS_ONLY, assemble, read_document
 from flip.config.parsing.document import Document
-from flip.config.unvalidated import locate
+from flip.config.unvalidated import locate, servers_of
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
 from flip.consensus.revision import Revision, Values, decode, encode, local, shared
 from flip.consensus.successors import with_file
-from flip.errors import ConfigError
+from flip.control import client
+from flip.errors import ConfigError, FlipError
 
 FILE_ALONE = "computed from the file alone"
 
@@ -55,6 +56,37 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
                 revision = with_file(revision, encode(revision), wanted)
             return _cluster(path, file, revision, f"revision {state.number} from node {id}{how}")
     return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
+
+
+def running_node(path: str, cluster: PlacedCluster) -> Path | None:
+    """Return the control socket of a node on this host that has exactly this configuration."""
+    for control in dict.fromkeys([*answering_sockets(), *_sockets_in_file(path)]):
+        with suppress(FlipError, LookupError, TypeError):  # it hangs, or is too old
+            answer = client.request(control, "config", timeout=STATUS_TIMEOUT)
+            if _is_same(cluster, answer["revision"], answer["file"]):
+                return control
+    return None
+
+
+def _is_same(cluster: PlacedCluster, revision: int, file: Values) -> bool:
+    """Return whether a node's committed revision and settings are those of `cluster`."""
+    if not cluster.config.revision:
+        return equivalent(shared(cluster.file), file)
+    theirs = {(server.ip, server.port) for server in layout(file).servers.values()}
+    ours = {(server.ip, server.port) for server in cluster.config.servers.values()}
+    return revision == cluster.config.revision and not ours.isdisjoint(theirs)
+
+
+def _sockets_in_file(path: str) -> Iterator[Path]:
+    """Yield the existing sockets that a file names; discovery misses those of other sessions."""
+    if not os.path.isfile(path):  # a pipe can be read only once
+        return
+    with suppress(ConfigError):
+        document = read_document(path)
+        for id in servers_of(document.value):
+            located = locate(path, document, id)
+            if located is not None and os.path.exists(located[1].control):
+                yield located[1].control
 
 
 def local_configs(path: str, file: Values) -> Iterator[Config]:

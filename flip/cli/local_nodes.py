@@ -91,7 +91,7 @@ def _no_node_message(silent: Sequence[Path], user: int) -> str:
 
 def files_here() -> dict[str, str]:
     """Return the configuration file of each node that answers on this host."""
-    return {id: file for id, file in map(_identify, _answering()) if id}
+    return {id: file for id, file in map(_identify, answering_sockets()) if id}
 
 
 def socket_of(id: str, file: str, expected: Path) -> Path | None:
@@ -102,7 +102,7 @@ def socket_of(id: str, file: str, expected: Path) -> Path | None:
     with suppress(OSError):  # this user may not search the directory
         if expected.is_socket():
             return expected
-    for control in _answering():
+    for control in answering_sockets():
         name, its_file = _identify(control)
         if name == id and os.path.realpath(its_file) == os.path.realpath(file):
             return control
@@ -162,7 +162,8 @@ def refuse_other_node(id: str, control: Path) -> None:
         raise SystemExit(UNNAMED)
 
 
-def _answering() -> Iterable[Path]:
+def answering_sockets() -> Iterable[Path]:
+    """Return the control sockets on this host that accept a connection."""
     from flip.control.socket_discovery import directories, discover
 
     user = os.geteuid()

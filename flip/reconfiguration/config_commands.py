@@ -40,8 +40,10 @@ from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.log import few
 from flip.membership.roster import Roster
 from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.status import server_view
 from flip.reconfiguration import effects
 from flip.reconfiguration.assumptions import can_answer
+from flip.reconfiguration.failure_preview import preview_failures
 from flip.reconfiguration.peer_files import vouches_for
 from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
@@ -54,6 +56,7 @@ NOT_ASKED = "not asked"
 OVERTAKEN = "overtaken"
 ATTEMPTS = 10  # while concurrent changes keep invalidating the review
 KEY_WAIT, KEY_POLL = 30.0, 0.1  # seconds for which `drop_key` waits for a rotation to complete
+MOST_SCENARIOS = 3  # of `plan`: now, --down and --then-down
 NEW_FILE = "the new file"
 REVOKED = (
     "The file has a revoked key, and a revoked key is never accepted again. Replace it with the"
@@ -80,7 +83,7 @@ class Review(NamedTuple):
 
 
 class ConfigCommands:
-    """Answers `flip apply`, `flip diff`, `flip config` and `flip key --drop`.
+    """Answers `flip apply`, `flip diff`, `flip config`, `flip plan` and `flip key --drop`.
 
     :param former_keys: returns the keys of the revisions in this node's history.
     """
@@ -328,6 +331,57 @@ class ConfigCommands:
         decision = await self.consensus.change(amend, force=True)
         return None if stale else decision
 
+    def plan(self, request: Mapping[str, Any]) -> Deferred[Answer]:
+        """Predict the owners after each of `scenarios`, which are lists of nodes that fail.
+
+        :returns: `outcomes`, a `FailureOutcome` for each; this node's `id` and active `revision`;
+            `absent`, the members that are down already; and `differing`, those that run a
+            different configuration.
+        :raises CannotAgree: this node does not know the state of the cluster.
+        """
+        scenarios = request.get("scenarios")
+        valid = isinstance(scenarios, list) and all(map(_is_id_list, scenarios))
+        if not (scenarios and valid and len(scenarios) <= MOST_SCENARIOS):
+            raise BadRequest(f"'scenarios' must have 1 to {MOST_SCENARIOS} lists of node IDs.")
+        return Deferred.fromCoroutine(self._plan(scenarios))
+
+    async def _plan(self, scenarios: list[list[str]]) -> Answer:
+        parts = self._node.parts
+        in_thread = self._reloader.in_thread
+        self._require_ready()
+        now = self.predecessor()
+        unchanged = await in_thread(with_file, now, encode(now), now.file)
+        responses = await self.consensus.examine(unchanged)
+        self._require_ready()
+        config = parts.config
+        roster = parts.membership.roster
+        present = [*filter(roster.present, config.servers)]
+        records = _records_of(roster, present)
+        # A node without a forecast is judged by its gossiped state, which no change invalidates.
+        answers = {id: answer for id, answer in responses.items() if answer.forecast is not None}
+        held = _claims_of(roster, present)
+        cluster = effects.Proposal(
+            config, config, config, held, present, answers, records, vouching=present
+        )
+        witnessed = [
+            id for id in present if not server_view(parts, roster[id]).impairments.no_witness
+        ]
+        outcomes = preview_failures(
+            cluster, scenarios, witnessed=witnessed, confirmed=len(roster.confirmed)
+        )
+        return {
+            "id": config.id,
+            "revision": config.revision,
+            "absent": [id for id in config.servers if id not in present],
+            "differing": [id for id in records if records[id].config_digest != config.digest],
+            "outcomes": await in_thread(list, outcomes),
+        }
+
+    def _require_ready(self) -> None:
+        parts = self._node.parts
+        if not (parts.membership.has_quorum and parts.membership.ready):
+            raise CannotAgree(f"{parts.config.id} has no quorum, or is still starting.")
+
     def drop_key(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Revoke every key except the current one, after a rotation has completed.
 
@@ -422,6 +476,10 @@ def refusal(reasons: list[str]) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
     advice = "Correct the change, or add --force; in place of a reload, 'flip apply FILE --force'."
     return CannotAgree("\n".join(("It is unsafe:", *(f"  {one}" for one in reasons), advice)))
+
+
+def _is_id_list(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(id, str) for id in value)
 
 
 def _successor(

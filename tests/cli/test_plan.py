@@ -66,7 +66,8 @@ class PlanTests(SynchronousTestCase):
         lines = self.out.getvalue().splitlines()
         assert_that(max(map(len, lines)), less_than(81))
         assert_that(lines[-1], contains_string("Placement: computed from the file alone"))
-        return lines[:-2]
+        state = next(n for n, line in enumerate(lines) if line.startswith("State: assumes"))
+        return lines[: state - 1]
 
     def json(self, *options: str) -> Any:
         assert_that(self.run_plan(*options, "--json"), equal_to(0))

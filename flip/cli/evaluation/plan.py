@@ -5,21 +5,27 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from flip.abbreviation import few
 from flip.cli.arguments import add_config, add_placement, load_placed, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import shown, suggestion
-from flip.errors import BAD_CONFIGURATION
+from flip.control import client
+from flip.errors import BAD_CONFIGURATION, ControlUnavailable, RequestRefused
 from flip.plurals import portion, quantity
 
 if TYPE_CHECKING:
     from flip.allocation import Plan
+    from flip.cli.committed import PlacedCluster
     from flip.config import Config, System
 
 MOST_LINES = 20  # lines per list of moves or preferences
+ANSWER_TIMEOUT = 15.0  # seconds; the node waits up to 10 s for a silent peer
+ASSUMPTION = "every other node is healthy, undrained and not waiting for failback"
 
 
 class PlanScenario(NamedTuple):
@@ -36,13 +42,29 @@ class PlanScenario(NamedTuple):
         return f"{names} down" if names else "all active"
 
 
+class PlanBasis(NamedTuple):
+    """What the scenarios were computed from.
+
+    :ivar statement: tells the user what is known, and what is assumed.
+    :ivar live: whether a running node has predicted them from the state of the cluster.
+    :ivar absent: the nodes that are down already.
+    :ivar notes: for each scenario, the node's remarks about it.
+    """
+
+    statement: str
+    live: bool = False
+    absent: frozenset[str] = frozenset()
+    notes: Mapping[frozenset[str], Sequence[str]] = MappingProxyType({})
+
+
 def add(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "plan",
         help="show resource placement, with or without failed nodes",
-        description="Show which node would own each data point. If a node on this host has a"
-        " revision of this cluster, its committed placement is used; the output says so.",
+        description="Show which node would own each data point. If a node on this host runs this"
+        " configuration, the answer includes drains, health checks and the rest of the cluster's"
+        " present state. Otherwise, the output says what it assumes.",
         examples=["flip plan -c etc/flip.json --down flip1 --then-down flip2"],
     )
     add_config(parser)
@@ -59,9 +81,8 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.allocation import plan
-
-    config, _, source = or_exit(lambda: load_placed(args))
+    cluster = or_exit(lambda: load_placed(args))
+    config = cluster.config
     first = _ids(args.down)
     later = _ids(args.then_down)
     unknown = sorted((first | later) - config.servers.keys())
@@ -70,28 +91,117 @@ def run(args: argparse.Namespace) -> int:
         print(f"flip plan: {message}", file=sys.stderr)
     if unknown:
         return BAD_CONFIGURATION
-    before, after = (PlanScenario(down, plan(config, down)) for down in (first, first | later))
+    (active, before, after), basis = _scenarios(args, cluster, [frozenset(), first, first | later])
     if args.json:
         answer = _json(config, before, after) if later else _described(config, before.plan)
         print(json.dumps(answer, indent=2))
+        for note in basis.notes.get(after.down, ()):
+            print(f"Note: {note}", file=sys.stderr)
+        print(f"State: {basis.statement}", file=sys.stderr)
         if config.revision:
-            print(f"Placement: {source}.", file=sys.stderr)
+            print(f"Placement: {cluster.source}.", file=sys.stderr)
         return 0
     page = Page()
-    active = PlanScenario(frozenset(), plan(config))
     cases = [active, *([before] if first else []), *([after] if later else [])]
     for number, system in enumerate(config.systems.values()):
         if number:
             page.line()
-        _print_placement(page, config, system, cases)
+        _print_placement(page, config, system, cases, basis)
     if later:
         page.line()
-        _print_moves(page, config, before, after)
+        _print_moves(page, config, before, after, basis)
     for case in cases:
-        _print_note(page, config, case)
+        for note in basis.notes.get(case.down, ()):
+            page.line()
+            page.paragraph(Cell("Note:", "bold yellow"), f"{_label(case, basis)}: {note}")
     page.line()
-    page.paragraph(Cell("Placement:"), f"{source}.")
+    page.paragraph(Cell("State:"), basis.statement)
+    page.paragraph(Cell("Placement:"), f"{cluster.source}.")
     return 0
+
+
+def _scenarios(
+    args: argparse.Namespace, cluster: PlacedCluster, failures: Sequence[frozenset[str]]
+) -> tuple[list[PlanScenario], PlanBasis]:
+    """Return a scenario for each set of failed nodes; from a running node, if there is one."""
+    from flip.cli.committed import running_node
+
+    config = cluster.config
+    if args.file_only:
+        return _assumed(config, failures, "No node was asked.")
+    control = running_node(args.config, cluster)
+    if control is None:
+        return _assumed(config, failures, "No node with this configuration answers on this host.")
+    scenarios = [sorted(down) for down in failures]
+    try:
+        answer = client.request(control, "plan", timeout=ANSWER_TIMEOUT, scenarios=scenarios)
+    except (ControlUnavailable, RequestRefused) as error:
+        return _assumed(config, failures, f"The node on this host cannot tell: {error}")
+    if answer["revision"] != config.revision:
+        return _assumed(config, failures, f"{answer['id']} runs a different revision.")
+    return _predicted(config, failures, answer)
+
+
+def _assumed(
+    config: Config, failures: Sequence[frozenset[str]], reason: str
+) -> tuple[list[PlanScenario], PlanBasis]:
+    """Return the scenarios that follow from the configuration alone."""
+    from flip.allocation import plan
+
+    notes = {down: _quorum_notes(config, down) for down in failures}
+    basis = PlanBasis(f"assumes that {ASSUMPTION}. {reason}", notes=notes)
+    return [PlanScenario(down, plan(config, down)) for down in failures], basis
+
+
+def _quorum_notes(config: Config, down: frozenset[str]) -> list[str]:
+    servers = len(config.servers)
+    active = servers - len(down)
+    if active >= config.quorum:
+        return []
+    return [
+        f"{portion(active, servers, 'node')} would remain, but the quorum is {config.quorum}."
+        " Without a quorum, no resources would move."
+    ]
+
+
+def _predicted(
+    config: Config, failures: Sequence[frozenset[str]], answer: Mapping[str, Any]
+) -> tuple[list[PlanScenario], PlanBasis]:
+    """Return the scenarios in a node's answer."""
+    scenarios = []
+    notes = {}
+    for down, outcome in zip(failures, answer["outcomes"], strict=True):
+        owners = outcome["owners"]
+        plan = {
+            name: {id: owners.get(name, {}).get(id, []) for id in config.servers}
+            for name in config.systems
+        }
+        scenarios.append(PlanScenario(down, plan))
+        notes[down] = _outcome_notes(outcome)
+    statement = f"that of the running cluster, as {answer['id']} sees it now."
+    if differing := answer["differing"]:
+        statement += f" Assumes that {few(differing)} will run this configuration too."
+    return scenarios, PlanBasis(statement, True, frozenset(answer["absent"]), notes)
+
+
+def _outcome_notes(outcome: Mapping[str, Any]) -> list[str]:
+    notes = []
+    for name, reasons in outcome["unserved"].items():
+        by_reason: dict[str, list[str]] = {}
+        for datum, reason in reasons.items():
+            by_reason.setdefault(reason, []).append(datum)
+        for reason, data in by_reason.items():
+            notes.append(f"{name}: no node would serve {few(data, 5)} ({reason}).")
+    if uncertain := outcome["uncertain"]:
+        notes.append(
+            f"the owners in {few(uncertain)} are uncertain: they depend on timing, on a node that"
+            " did not answer, or on a hook that has failed before."
+        )
+    return notes
+
+
+def _label(case: PlanScenario, basis: PlanBasis) -> str:
+    return "now" if basis.live and not case.down else case.label
 
 
 def _ids(options: Sequence[str]) -> frozenset[str]:
@@ -127,22 +237,26 @@ def _point(system: System, datum: str) -> str | dict[str, Any]:
 
 
 def _print_placement(
-    page: Page, config: Config, system: System, cases: Sequence[PlanScenario]
+    page: Page, config: Config, system: System, cases: Sequence[PlanScenario], basis: PlanBasis
 ) -> None:
     """Print a system's placement: a row per scenario if that fits, or else a row per node."""
     page.line(
         Cell(system.name, "bold"), f" ({system.type}, {quantity(len(system.data), 'data point')})"
     )
     ids = sorted(config.servers)
-    cells = {id: [_cell(config, system, case, id) for case in cases] for id in ids}
+    cells = {id: [_cell(config, system, case, id, basis) for case in cases] for id in ids}
     wide: list[Row] = [["", *ids]]
-    wide += [[case.label, *(cells[id][n] for id in ids)] for n, case in enumerate(cases)]
-    tall: list[Row] = [["", *(case.label for case in cases)]]
+    wide += [[_label(case, basis), *(cells[id][n] for id in ids)] for n, case in enumerate(cases)]
+    tall: list[Row] = [["", *(_label(case, basis) for case in cases)]]
     tall += [[id, *cells[id]] for id in ids]
     page.table(wide if page.fits(wide) else tall)
     if system.role_check:
         text = f"the owner is the primary, by its {system.role_check.title}."
-        page.paragraph(Cell("  role:"), f"{text} The table assumes that the first running node is.")
+        if basis.live:
+            text += " The table assumes that no standby is promoted."
+        else:
+            text += " The table assumes that the first running node is."
+        page.paragraph(Cell("  role:"), text)
     _print_preferences(page, config, system)
 
 
@@ -167,19 +281,21 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
         page.line("  weights: ", ", ".join(f"{id} {weight}" for id, weight in weights.items()))
 
 
-def _cell(config: Config, system: System, case: PlanScenario, id: str) -> Cell:
+def _cell(config: Config, system: System, case: PlanScenario, id: str, basis: PlanBasis) -> Cell:
     server = config.servers[id]
-    if id in case.down:
+    if id in case.down or id in basis.absent:
         return Cell("x", "red")
     if not server.systems:
         return Cell("(arbiter)", "dim")
     return listing(case.plan[system.name][id]) if system.name in server.systems else Cell("")
 
 
-def _print_moves(page: Page, config: Config, before: PlanScenario, after: PlanScenario) -> None:
+def _print_moves(
+    page: Page, config: Config, before: PlanScenario, after: PlanScenario, basis: PlanBasis
+) -> None:
     from flip.allocation import moves
 
-    page.line(Cell(f"From {before.label} to {after.label}:", "bold"))
+    page.line(Cell(f"From {_label(before, basis)} to {after.label}:", "bold"))
     found = moves(before.plan, after.plan)
     for name, system in config.systems.items():
         by_direction: dict[str, list[str]] = {}
@@ -201,15 +317,3 @@ def _print_list(page: Page, rows: Sequence[Row]) -> None:
     page.table(rows[:MOST_LINES], header=False)
     if len(rows) > MOST_LINES:
         page.line(f"  and {quantity(len(rows) - MOST_LINES, 'more line')}; --json shows all")
-
-
-def _print_note(page: Page, config: Config, case: PlanScenario) -> None:
-    active = len(config.servers) - len(case.down)
-    servers = len(config.servers)
-    if active < config.quorum:
-        page.line()
-        page.paragraph(
-            Cell("Note:", "bold yellow"),
-            f"{case.label}: {portion(active, servers, 'node')} would remain, but the quorum is "
-            f"{config.quorum}. Without a quorum, no resources would move.",
-        )

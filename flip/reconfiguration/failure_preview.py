@@ -1,0 +1,85 @@
+"""Predicts the owners after some nodes fail, from the present state of the cluster; pure.
+
+A failure is previewed as a change that keeps the configuration and has fewer nodes present.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import TypedDict
+
+from flip.allocation import Plan
+from flip.config import System
+from flip.membership.quorum import can_vote_down, has_quorum
+from flip.reconfiguration.assumptions import forecast_of
+from flip.reconfiguration.effects import Proposal
+from flip.reconfiguration.predicted_placement import PredictedPlacement, predict_placement
+from flip.wire.claims import Phase
+
+NO_QUORUM = "there would be no quorum"
+
+
+class FailureOutcome(TypedDict):
+    """The state in which the cluster comes to rest without some nodes.
+
+    :ivar unserved: by system and data point, why no node would serve it.
+    :ivar uncertain: the systems whose owners depend on timing, a silent node or a failed hook.
+    """
+
+    owners: Plan
+    unserved: dict[str, dict[str, str]]
+    uncertain: list[str]
+
+
+def preview_failures(
+    cluster: Proposal,
+    scenarios: Iterable[Collection[str]],
+    *,
+    witnessed: Collection[str],
+    confirmed: int,
+) -> Iterator[FailureOutcome]:
+    """Yield the outcome of each scenario, which starts from the outcome of the previous one.
+
+    :param cluster: a proposal that changes nothing.
+    :param scenarios: the nodes that fail in each.
+    :param witnessed: the nodes that reach their witness.
+    :param confirmed: the number of members that an operator has confirmed down.
+    """
+    config = cluster.before
+    forecasts = {id: forecast_of(cluster, id) for id in cluster.present}
+    for failed in scenarios:
+        survivors = [id for id in cluster.present if id not in failed]
+        witness = any(id in witnessed for id in survivors)
+        reached = len(survivors) + confirmed
+        can_act = has_quorum(config, reached, witnessed=witness, confirmed=confirmed)
+        if len(survivors) < len(cluster.present):
+            can_act = can_act and can_vote_down(config, len(survivors), witnessed=witness)
+        cluster = cluster._replace(present=survivors)
+        placements = {
+            name: predict_placement(cluster, forecasts, name)
+            if can_act
+            else _without_quorum(cluster, system)
+            for name, system in config.systems.items()
+        }
+        yield FailureOutcome(
+            owners={name: placed.by_owner for name, placed in placements.items()},
+            unserved={name: dict(placed.unserved) for name, placed in placements.items()},
+            uncertain=[name for name, placed in placements.items() if not placed.certain],
+        )
+        held = {
+            (name, datum): dict.fromkeys(owners, Phase.HELD)
+            for name, placed in placements.items()
+            for datum, owners in placed.owners.items()
+        }
+        cluster = cluster._replace(held=held)
+
+
+def _without_quorum(cluster: Proposal, system: System) -> PredictedPlacement:
+    """Return what the surviving owners keep while no node may acquire anything (R1)."""
+    holds = system.on_isolation == "hold" and not system.exclusive
+    owners = {
+        datum: tuple(id for id in cluster.holders(system.name, datum) if id in cluster.present)
+        for datum in (system.data if holds else ())
+    }
+    unserved = {datum: NO_QUORUM for datum in system.data if not owners.get(datum)}
+    return PredictedPlacement(owners, frozenset(), True, unserved)

@@ -1,0 +1,153 @@
+"""`flip plan` against simulated nodes: it must name the owners that a real failure produces."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, equal_to, not_
+
+from flip.cli import committed
+from flip.control import client
+from flip.errors import ControlUnavailable, RequestRefused
+from tests.cluster.case import holdings, larger
+from tests.cluster.command_line_case import CommandLineCase
+
+ASSUMED = "every other node is healthy"
+
+
+class PlanTests(CommandLineCase):
+    """The command runs on the host of n2."""
+
+    def launch(self, description):
+        super().launch(description)
+        self.description = description
+        self.patch(committed, "answering_sockets", lambda: [Path("n2")])
+        self.patch(committed, "files_here", dict)
+
+    def plan(self, line):
+        self.out.seek(0)
+        self.out.truncate()
+        assert_that(self.flip("plan", "-c", self.write(), *line.split()), equal_to(0))
+        return self.out.getvalue()
+
+    def text(self, line):
+        return " ".join(self.plan(line).split())
+
+    def expect_truth(self, lost, **expected):
+        planned = json.loads(self.plan(f"--json --down {lost}"))["ip"]
+        for id in lost.split(","):
+            self.world[id].reboot()
+        self.world.run(30)
+        assert_that({id: {*data} for id, data in planned.items()}, equal_to(holdings(self.world)))
+        assert_that({id: data for id, data in planned.items() if data}, equal_to(expected))
+
+    def test_drained_node_is_passed_over(self):
+        self.start(1, type="failover")
+        self.fault("drain n1", 1)
+        assert_that(self.text("--down n0"), not_(contains_string(ASSUMED)))
+        self.expect_truth("n0", n2=["d0"])
+
+    def test_unhealthy_node_is_passed_over(self):
+        self.start(1, type="failover", check={"run": "a"})
+        self.world["n1"].check_faults.fails.add("ip")
+        self.world.run(10)
+        self.expect_truth("n0", n2=["d0"])
+
+    def test_demoted_node_is_passed_over(self):
+        self.start(1, type="failover", check={"run": "a", "penalty": 5})
+        self.world["n1"].check_faults.fails.add("ip")
+        self.world.run(10)
+        self.expect_truth("n0", n2=["d0"])
+
+    def test_paused_node_is_not_passed_over(self):
+        self.start(1, type="failover", check={"run": "a"})
+        self.request("n1", "pause")
+        self.world["n1"].check_faults.fails.add("ip")
+        self.world.run(10)
+        self.expect_truth("n0", n1=["d0"])
+
+    def test_quarantined_node_is_passed_over(self):
+        self.start(1, type="failover")
+        self.fault("fail-hook n0/alive", 0)
+        self.restart_node("n0")
+        self.expect_truth("n1", n2=["d0"])
+
+    def restart_node(self, id):
+        self.world[id].reboot()
+        self.world.run(10)
+        self.world[id].start()
+        self.world.run(20)
+
+    def test_wait_for_failback_ends_with_the_present_owner(self):
+        self.start(1, type="failover", failback="manual")
+        self.restart_node("n0")
+        assert_that(json.loads(self.plan("--json"))["ip"]["n1"], equal_to(["d0"]))
+        self.expect_truth("n1", n0=["d0"])
+
+    def test_node_that_is_already_down_gets_nothing(self):
+        description = larger(5, 1)
+        description["cluster"]["system"]["ip"]["type"] = "failover"
+        self.launch(description)
+        self.world["n1"].reboot()
+        self.world.run(10)
+        self.expect_truth("n0", n2=["d0"])
+
+    def test_nothing_moves_without_quorum(self):
+        self.start(3)
+        assert_that(self.text("--down n0,n1"), contains_string("there would be no quorum"))
+        self.expect_truth("n0,n1", n2=["d2"])
+
+    def test_second_failure_starts_from_the_first(self):
+        self.launch(larger(5, 5))
+        self.fault("drain n4", 3)
+        answer = json.loads(self.plan("--json --down n0 --then-down n1"))
+        for id, stage in (("n0", "before"), ("n1", "after")):
+            self.world[id].reboot()
+            self.world.run(10)
+            planned = {id: {*data} for id, data in answer[stage]["ip"].items()}
+            assert_that(planned, equal_to(holdings(self.world)))
+
+    def test_frozen_peer_delays_the_answer_but_gets_nothing(self):
+        description = larger(5, 1)
+        description["cluster"]["system"]["ip"]["type"] = "failover"
+        self.launch(description)
+        self.world["n1"].freeze()
+        assert_that(json.loads(self.plan("--json --down n0"))["ip"]["n2"], equal_to(["d0"]))
+
+    def test_assumption_is_stated_for_a_different_file(self):
+        self.start(1)
+        self.description = larger(3, 2)
+        assert_that(self.text("--down n0"), contains_string(ASSUMED))
+        self.plan("--json")
+        assert_that(self.err.getvalue(), contains_string(ASSUMED))
+
+    def test_file_only_asks_no_node(self):
+        self.start(1)
+        self.patch(client, "request", None)
+        assert_that(self.text("--file-only"), contains_string(ASSUMED))
+
+    def test_assumption_is_stated_if_the_node_is_too_old_or_hangs(self):
+        self.start(1)
+        for error in (RequestRefused("Unknown command 'plan'"), ControlUnavailable("No response")):
+
+            def request(path, command, error=error, **fields):
+                if command == "plan":
+                    raise error
+                return self.request(path, command, **fields)
+
+            self.patch(client, "request", request)
+            assert_that(self.text(""), contains_string(ASSUMED))
+            assert_that(self.text(""), contains_string(str(error)))
+
+    def test_assumption_is_stated_if_the_node_has_no_quorum(self):
+        self.start(1)
+        self.world["n0"].reboot()
+        self.world["n1"].reboot()
+        self.world.run(10)
+        assert_that(self.text(""), contains_string("n2 has no quorum"))
+
+    def test_invalid_request_is_refused(self):
+        self.start(1)
+        for scenarios in (None, "n0", ["n0"], [[1]], [[]] * 4):
+            self.assertRaises(RequestRefused, self.request, "n2", "plan", scenarios=scenarios)
