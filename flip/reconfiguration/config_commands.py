@@ -512,13 +512,16 @@ def _completed(revision: Revision) -> Revision:
 
 
 def _servers(now: Revision, wanted: Revision) -> list[str]:
-    joining = [id for id in wanted.wanted if id not in now.members]
-    no_longer_invited = [
-        id for id in now.wanted if id not in now.members and id not in wanted.wanted
-    ]
+    waiting = [id for id in wanted.wanted if id not in now.members]
+    lost = [id for id in waiting if id in now.lost and id in now.wanted]
+    joining = [id for id in waiting if id not in lost]
+    dropped = [id for id in now.wanted if id not in now.members and id not in wanted.wanted]
+    advice = "is still listed; remove it, or it rejoins when it starts"
     return [
         *(f"servers: {id} joins when it starts" for id in joining),
-        *(f"servers: {id} is no longer invited" for id in no_longer_invited),
+        *(f"servers: {id} is lost and has no vote, but {advice}" for id in lost),
+        *(f"servers: {id} is lost, and is no longer listed" for id in dropped if id in now.lost),
+        *(f"servers: {id} is no longer invited" for id in dropped if id not in now.lost),
         *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
     ]
 

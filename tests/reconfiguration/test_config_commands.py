@@ -59,6 +59,17 @@ class RequestTests(ReconfigurationCase):
         self.apply(with_servers(self.file, n3=N3))
         assert_that(self.apply(self.file)["changes"], has_item("servers: n3 is no longer invited"))
 
+    def test_lost_servers_are_not_described_as_invited(self):
+        world = self.running()
+        world["n1"].reboot()
+        world["n2"].reboot()
+        world.run(10)
+        confirm(world, "n0", "n1", "n2")
+        world.run(5)
+        changes = self.apply(with_servers(self.file, n1=None), dry=True)["changes"]
+        assert_that(changes, has_item(starts_with("servers: n2 is lost and has no vote, but")))
+        assert_that([line for line in changes if "invited" in line], equal_to([]))
+
     def test_new_server_can_be_preferred_despite_the_system_spelling(self):
         """The existing servers use the key `system` in place of `systems`."""
         file = larger(3, 3)
