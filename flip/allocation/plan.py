@@ -21,16 +21,18 @@ def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection
     :returns: system -> server -> data points. Every server is included, in placement order, with an
         empty list if it holds nothing.
     """
-    answer: Plan = {}
+    placements: Plan = {}
     for name, system in config.systems.items():
-        out = unavailable.get(name, ()) if isinstance(unavailable, Mapping) else unavailable
+        ineligible = unavailable.get(name, ()) if isinstance(unavailable, Mapping) else unavailable
         servers = config.servers_of(name)
-        eligible = set(servers).difference((out,) if isinstance(out, str) else out)
+        eligible = set(servers).difference(
+            (ineligible,) if isinstance(ineligible, str) else ineligible
+        )
         placement = TOPOLOGIES[system.type].place(
             system.data, servers, eligible, preferences_of(config, name)
         )
-        answer[name] = {server: placement.get(server, []) for server in config.servers}
-    return answer
+        placements[name] = {server: placement.get(server, []) for server in config.servers}
+    return placements
 
 
 class Move(NamedTuple):
@@ -49,25 +51,28 @@ def moves(before: Plan, after: Plan) -> list[Move]:
     several owners (``replicate``), each server that loses or gains the data point yields a separate
     move.
     """
-    found: list[Move] = []
+    all_moves: list[Move] = []
     for system in before | after:
         old = _owners(before.get(system, {}))
         new = _owners(after.get(system, {}))
         for datum in old | new:
-            had = old.get(datum, [])
-            gets = new.get(datum, [])
-            if had != gets:
-                found += [
-                    Move(system, datum, source, target) for source, target in _exchanges(had, gets)
+            sources = old.get(datum, [])
+            targets = new.get(datum, [])
+            if sources != targets:
+                all_moves += [
+                    Move(system, datum, source, target)
+                    for source, target in _exchanges(sources, targets)
                 ]
-    return found
+    return all_moves
 
 
 def _exchanges(old: list[str], new: list[str]) -> list[tuple[str | None, str | None]]:
+    """Return the source and target of each move, given a data point's owners."""
     if max(len(old), len(new)) <= 1:
-        return [pair for pair in zip_longest(old, new) if pair[0] != pair[1]]
+        return [(source, target) for source, target in zip_longest(old, new) if source != target]
     lost = [(server, None) for server in old if server not in new]
-    return [*lost, *((None, server) for server in new if server not in old)]
+    gained = [(None, server) for server in new if server not in old]
+    return [*lost, *gained]
 
 
 def _owners(placement: Placement) -> dict[str, list[str]]:

@@ -2,6 +2,9 @@
 
 This generalizes `flip.allocation.topology.shard`, and gives the same result when there are no
 weights or preferences.
+
+The servers form a *ring*, and a *position* or *place* is an index into it. An *item* is the index
+of a data point.
 """
 
 from __future__ import annotations
@@ -59,11 +62,11 @@ NO_PREFERENCES = PlacementPreferences()
 def preferences_of(config: Config, system: str) -> PlacementPreferences:
     """Return the placement preferences that a configuration defines for a system."""
     weights = {id: config.servers[id].weight for id in config.servers_of(system)}
-    found = config.systems[system]
-    prefer = {one.id: one.prefer for one in found.special.values() if one.prefer is not None}
-    return PlacementPreferences(
-        weights if len(set(weights.values())) > 1 else {}, {**found.homes, **prefer}
-    )
+    settings = config.systems[system]
+    points = settings.special.values()
+    prefer = {point.id: point.prefer for point in points if point.prefer is not None}
+    weights_differ = len(set(weights.values())) > 1
+    return PlacementPreferences(weights if weights_differ else {}, {**settings.homes, **prefer})
 
 
 def weighted_shard(
@@ -90,20 +93,31 @@ def weighted_shard(
             shares[owner].append(datum)
         return placement
     is_live = [server in eligible for server in servers]
-    waiting: list[list[int]] = [[] for _ in servers]
-    rank = [0] * ring
-    for item, owner in enumerate(owners):
-        if not is_live[owner]:
-            waiting[(owner + 1 + rank[owner] % (ring - 1)) % ring].append(item)
-            rank[owner] += 1
-    found = Counter(_deal(sum(rank), load, weights, live))
-    taken = walk(waiting, [found[place] for place in range(ring)])
+    waiting = _displaced(owners, is_live)
+    extra = Counter(_deal(sum(map(len, waiting)), load, weights, live))
+    taken = walk(waiting, [extra[place] for place in range(ring)])
     for datum, owner in zip(data, owners, strict=True):
         if is_live[owner]:
             placement[servers[owner]].append(datum)
     for server, items in zip(servers, taken, strict=True):
         placement[server] += [data[item] for item in sorted(items)]
     return placement
+
+
+def _displaced(owners: Sequence[int], is_live: Sequence[bool]) -> list[list[int]]:
+    """Return the items of ineligible servers, by the position at which each starts its walk.
+
+    A server's first item starts at the next position, its second one further, and so on.
+    """
+    ring = len(is_live)
+    waiting: list[list[int]] = [[] for _ in range(ring)]
+    spread = [0] * ring  # by owner, the number of its items so far
+    for item, owner in enumerate(owners):
+        if not is_live[owner]:
+            distance = 1 + spread[owner] % (ring - 1)
+            waiting[(owner + distance) % ring].append(item)
+            spread[owner] += 1
+    return waiting
 
 
 def _default_owners(
@@ -116,12 +130,12 @@ def _default_owners(
     ring = range(len(servers))
     places: dict[str | None, int] = dict(zip(servers, ring, strict=True))
     preferred = [*map(places.get, map(prefer.get, data))]
-    found = Counter(preferred)
-    load = [found[place] for place in ring]
+    preferred_counts = Counter(preferred)
+    load = [preferred_counts[place] for place in ring]
     dealt = _deal(preferred.count(None), load, weights, ring)
     owners = [next(dealt) if place is None else place for place in preferred]
-    found = Counter(owners)
-    return owners, [found[place] for place in ring]
+    counts = Counter(owners)
+    return owners, [counts[place] for place in ring]
 
 
 def _deal(

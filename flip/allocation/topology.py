@@ -39,13 +39,14 @@ def assign_default_owners(
     }
     if not old:
         return dealt
-    known = frozenset(servers)
-    free = [datum for datum in data if preferences.prefer.get(datum) not in known]
-    quota = Counter(dealt[datum] for datum in free)
+    listed = frozenset(servers)
+    without_preference = [datum for datum in data if preferences.prefer.get(datum) not in listed]
+    quota = Counter(dealt[datum] for datum in without_preference)
     owners = dict(dealt)
-    unassigned = free
+    unassigned = without_preference
     for wanted in (old, dealt):  # if the previous owner has no room, try the computed one
-        unassigned, waiting = [], unassigned
+        waiting = unassigned
+        unassigned = []
         for datum in waiting:
             owner = wanted.get(datum)
             if owner is not None and quota[owner] > 0:
@@ -53,8 +54,8 @@ def assign_default_owners(
                 quota[owner] -= 1
             else:
                 unassigned.append(datum)
-    left = (server for server in servers for _ in range(quota[server]))
-    owners.update(zip(unassigned, left, strict=True))
+    openings = (server for server in servers for _ in range(quota[server]))
+    owners.update(zip(unassigned, openings, strict=True))
     return owners
 
 
@@ -131,6 +132,7 @@ def _room(count: int, ring: int, live: Sequence[int]) -> list[int]:
 
 
 def _dealt(count: int, place: int, positions: int) -> int:
+    """Return how many of `count` items round robin gives to one of several positions."""
     return (count - place + positions - 1) // positions
 
 
