@@ -1,4 +1,9 @@
-"""Decides whether a resource that is active still matches a different configuration; pure."""
+"""Decides whether a resource that is active still matches a different configuration; pure.
+
+An *acquisition* is the set of arguments with which a data point was activated. On a configuration
+change, a resource stays active only if its acquisition *carries over* to the new one (L1).
+`ResourceTable` applies that rule, and the preview of a change predicts it.
+"""
 
 from __future__ import annotations
 
@@ -60,8 +65,10 @@ def carries_over(old: Acquisition, new: Acquisition) -> bool:
         return False  # only the recorded hook knows what to stop
     if old.service and not new.provided:
         return True  # units do not receive the config
-    if old.config == new.config or not old.provided:
-        return old.config == new.config
+    if old.config == new.config:
+        return True
+    if not old.provided:
+        return False
     before = _place(old.config)
     after = _place(new.config)
     interfaces = {before["interface"], after["interface"]} - {None}
@@ -80,7 +87,13 @@ def is_recreated(before: System, after: System) -> bool:
     )
 
 
+def _shared_settings(system: System) -> object:
+    """Return the parts of an acquisition that all data points of a system have by default."""
+    return as_json(system.config), system.provider, service_of(system)
+
+
 def _guarding(system: System) -> object:
+    """Return the settings that select the guard of an exclusive system."""
     return system.provider, system.guarded, system.fence
 
 
@@ -92,7 +105,8 @@ def outdated(before: System, after: System | None) -> set[str]:
     if after is None or is_recreated(before, after):
         return set(before.data)
     candidates: Iterable[str] = before.data
-    if len({(as_json(one.config), one.provider, service_of(one)) for one in (before, after)}) == 1:
+    if _shared_settings(before) == _shared_settings(after):
+        # A data point that remains, and has no settings of its own, is then unchanged.
         plain = {*after.data}.difference(before.special, after.special)
         candidates = {*before.data} - plain
     return {
@@ -110,6 +124,7 @@ def as_json(config: Mapping[str, Any]) -> str:
 
 @lru_cache(maxsize=256)
 def _place(config: str) -> Mapping[str, Any]:
+    """Return the settings that locate an address, given a config as JSON."""
     values = json.loads(config)
     return {name: value_of(OWN, values, name) for name in PLACE}
 

@@ -1,4 +1,7 @@
-"""Alarms for a configuration mismatch (R7) and for a system without a healthy node."""
+"""Alarms for a configuration mismatch (R7) and for a system without a healthy node.
+
+The reconciler owns both. They only report: neither affects the placement.
+"""
 
 from __future__ import annotations
 
@@ -73,7 +76,7 @@ class ConfigMismatchAlarm:
 
     @property
     def since(self) -> float:
-        """See `MismatchState.agreed_since`."""
+        """When this node last began to agree with its peers; infinite during a mismatch."""
         return self._cluster_view.ranks.mismatch.agreed_since
 
     def switch(self, config: Config) -> None:
@@ -131,8 +134,10 @@ class ConfigMismatchAlarm:
         view = self._cluster_view
         ranks = {id: rank for id in view.ranks.differing() if (rank := view.ranks.of(id))}
         ranks[self._me] = view.ranks.own
-        top = max(ranks, key=ranks.__getitem__)
-        return view.ranks.revision_of(top), sorted(id for id in ranks if ranks[id] < ranks[top])
+        prevailing = max(ranks, key=ranks.__getitem__)
+        return view.ranks.revision_of(prevailing), sorted(
+            id for id in ranks if ranks[id] < ranks[prevailing]
+        )
 
     def _describe(self) -> str:
         differing = sorted(self._cluster_view.ranks.differing())
@@ -180,14 +185,17 @@ class NoHealthyNodeAlarm:
 
     def resume(self, memory: NoHealthyNodeMemory) -> None:
         """Keep the previous run's alarms."""
-        self.alarms, self._resumed = dict(memory.alarms), bool(memory.alarms)
+        self.alarms = dict(memory.alarms)
+        self._resumed = bool(memory.alarms)
 
     def update(self) -> None:
         """Check every system, and report the alarms that changed."""
         for name in self.alarms.keys() - self._systems.keys():
             del self.alarms[name]
         self._resumed = self._resumed and bool(self._cluster_view.unknown())
-        for name, system in () if self._resumed else self._systems.items():
+        if self._resumed:
+            return
+        for name, system in self._systems.items():
             alarm = self._describe(name, system.placement.candidates)
             if alarm == self.alarms.get(name, ""):
                 continue

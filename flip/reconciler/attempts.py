@@ -1,4 +1,9 @@
-"""Execution of one system's hooks, and classification of their results."""
+"""Execution of one system's hooks, and classification of their results.
+
+`SystemReconciler` decides which hook is due. `Attempts` runs it, updates the data point's
+`Holding`, and returns an `AttemptResult`, from which the caller updates the claim. A resource is
+*never live* if there is no evidence that it was ever active on this node (`Holding.fresh`).
+"""
 
 from __future__ import annotations
 
@@ -29,9 +34,8 @@ from flip.timers import Timers
 from flip.unit_names import RESTART
 from flip.wire.claims import Phase
 
-NEVER_LIVE_FAILURES = (
-    5  # `down` failures (7.5 s) after which a resource that was never live counts as absent
-)
+# The `down` failures (7.5 s) after which a resource that was never live counts as absent.
+NEVER_LIVE_FAILURES = 5
 CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are unlimited
 
 Job = tuple[str, str, Holding]  # a hook event, a data point and its local state
@@ -55,7 +59,8 @@ class HookLog:
         self._began: float | None = None  # set while results are being summarized
         self._done: Counter[str] = Counter()
         self._failed: Counter[str] = Counter()
-        self._longest = self._ended = 0.0
+        self._longest = 0.0  # the duration of the slowest hook
+        self._ended = 0.0  # when the last hook ended
         self._timers = Timers(clock)
 
     def done(self, event: str, datum: str, duration: float, due: int) -> None:
@@ -121,6 +126,7 @@ class HookLog:
         self._failed.clear()
 
     def _gather(self, due: int, duration: float) -> None:
+        """Note the end of a hook, and begin a summary if more than `LISTED` are outstanding."""
         self._timers.cancel(self.idle)
         self._ended = self._clock.seconds()
         if self._began is None and due > LISTED:
@@ -147,6 +153,7 @@ class RunTimes(defaultdict[tuple[str, bool], Durations]):
     def __init__(self) -> None:
         super().__init__(Durations)
         self.failed: defaultdict[Hook, dict[str, tuple[str, ...]]] = defaultdict(dict)
+        # The seconds per member, by hook, event and whether the run was redundant.
         self._latest: dict[tuple[Hook, str, bool], dict[str, float]] = {}
 
     def succeeded(self, call: HookCall, seconds: float, *, redundant: bool) -> None:
@@ -163,8 +170,12 @@ class RunTimes(defaultdict[tuple[str, bool], Durations]):
 
     def known(self, hook: Hook, event: str) -> dict[str, float]:
         """Return the seconds that a hook has needed for each resource."""
-        worked, checked = (self._latest.get((hook, event, one), {}) for one in (False, True))
-        return {one: max(worked.get(one, 0), checked.get(one, 0)) for one in worked | checked}
+        worked = self._latest.get((hook, event, False), {})
+        redundant = self._latest.get((hook, event, True), {})
+        return {
+            member: max(worked.get(member, 0), redundant.get(member, 0))
+            for member in worked | redundant
+        }
 
 
 def attempt(runner: Runner, call: HookCall) -> Deferred[HookResult | HookFailed]:
@@ -179,16 +190,21 @@ async def release(
     runner: Runner, call: HookCall, replacements: Replacements
 ) -> HookResult | HookFailed:
     """Run `down` like `attempt`; if its program is gone, run the configured replacement."""
-    ended = await attempt(runner, call)
-    if isinstance(ended, HookResult) or not is_absent(call, ended.details):
-        return ended
+    result = await attempt(runner, call)
+    if isinstance(result, HookResult) or not is_absent(call, result.details):
+        return result
     if (hook := replacements.find(call)) is None:
-        return ended
-    again = await attempt(runner, call._replace(hook=hook))
-    if isinstance(again, HookResult):
-        return again
-    message = f"{ended.details}; its replacement failed too: {again.details}"
-    return HookFailed(message, clean=again.clean, killed=again.killed, refused=again.refused)
+        return result
+    replacement_result = await attempt(runner, call._replace(hook=hook))
+    if isinstance(replacement_result, HookResult):
+        return replacement_result
+    message = f"{result.details}; its replacement failed too: {replacement_result.details}"
+    return HookFailed(
+        message,
+        clean=replacement_result.clean,
+        killed=replacement_result.killed,
+        refused=replacement_result.refused,
+    )
 
 
 def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
@@ -208,6 +224,7 @@ def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
 
 
 def _failed(failure: Failure) -> HookFailed:
+    """Return a hook's failure as `HookFailed`, and log it if it is unexpected."""
     if isinstance(failure.value, HookFailed):
         return failure.value
     if not failure.check(CancelledError):  # a cancellation is deliberate
@@ -218,10 +235,10 @@ def _failed(failure: Failure) -> HookFailed:
 class AttemptResult(enum.Enum):
     """The outcome of one hook run."""
 
-    HELD = "held"
+    HELD = "held"  # the resource is active
     GONE = "gone"  # considered released; the claim is dropped
     FAILED = "failed"  # retried after a backoff
-    UNDECIDED = "undecided"
+    UNDECIDED = "undecided"  # no usable result; the data point needs a new decision
 
 
 class FinishedBatch(NamedTuple):
@@ -296,27 +313,28 @@ class Attempts:
         assert self._provider is not None
         began = self._clock.seconds()
         calls = []
-        untouched = [(holding.started, holding.begun) for _, _, holding in jobs]
+        flags_before = [(holding.started, holding.begun) for _, _, holding in jobs]
         for event, datum, holding in jobs:
-            calls.append(
-                (self._begin if event == "alive" else self._resource_table.down)(datum, holding)
-            )
+            if event == "alive":
+                calls.append(self._begin(datum, holding))
+            else:
+                calls.append(self._resource_table.down(datum, holding))
             holding.start_hook(event, began)
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
         seconds = self._clock.seconds() - began
-        due = self._hook_queue.outstanding
+        outstanding = self._hook_queue.outstanding
 
         def record() -> list[AttemptResult]:
-            ends = []
-            for call, job, before, result in zip(calls, jobs, untouched, results, strict=True):
+            outcomes = []
+            for call, job, before, result in zip(calls, jobs, flags_before, results, strict=True):
                 event, _, holding = job
-                error = self._note(call, holding, result, seconds, due)
+                error = self._note(call, holding, result, seconds, outstanding)
                 if event == "alive":
-                    ends.append(self._after_alive(call, holding, error, before))
+                    outcomes.append(self._after_alive(call, holding, error, before))
                 else:
-                    ends.append(self._after_down(holding, error))
-            return ends
+                    outcomes.append(self._after_down(holding, error))
+            return outcomes
 
         succeeded = set(map(type, results)) == {HookResult}
         acquired = succeeded and {holding.phase for _, _, holding in jobs} == {Phase.TAKING}
@@ -324,17 +342,18 @@ class Attempts:
 
     async def alive(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `alive`."""
-        untouched = holding.started, holding.begun
+        flags_before = holding.started, holding.begun
         call = self._begin(datum, holding)
-        paused = self._resource_table.paused
+        was_paused = self._resource_table.paused
         try:
             error = await self._run(call, holding)
         except CancelledError:
             holding.alive_abandoned()
             return AttemptResult.UNDECIDED
         # The operator may have interrupted a repair that was running when the pause began.
-        excused = self._resource_table.paused > paused and holding.phase is Phase.HELD
-        return self._after_alive(call, holding, error, untouched, excused)
+        pause_began = self._resource_table.paused and not was_paused
+        excused = pause_began and holding.phase is Phase.HELD
+        return self._after_alive(call, holding, error, flags_before, excused)
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
@@ -355,14 +374,19 @@ class Attempts:
         call: HookCall,
         holding: Holding,
         error: HookFailed | None,
-        untouched: tuple[bool, bool],
+        flags_before: tuple[bool, bool],
         excused: bool = False,
     ) -> AttemptResult:
+        """Classify the result of `alive`, and tell the quarantine of too many failures.
+
+        :param flags_before: `Holding.started` and `Holding.begun` before the hook.
+        :param excused: whether this failure must not begin a quarantine.
+        """
         if error is None:
             return AttemptResult.HELD
         if self._stopped:
             return AttemptResult.UNDECIDED
-        holding.alive_failed(untouched, killed=error.killed, clean=error.clean)
+        holding.alive_failed(flags_before, killed=error.killed, clean=error.clean)
         if error.after_service:
             holding.service_started()
         if self._is_obsolete(call):
@@ -379,15 +403,16 @@ class Attempts:
         table = self._resource_table
         if call.datum not in table.system.points:
             return True
-        now = table.alive(call.datum)
-        return now != call._replace(timeout=min(call.timeout, now.timeout), undo=None)
+        current = table.alive(call.datum)
+        return current != call._replace(timeout=min(call.timeout, current.timeout), undo=None)
 
     async def down(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `down`."""
         call = self._resource_table.down(datum, holding)
         error = await self._run(call, holding)
-        end = self._after_down(holding, error)
-        never_live = end is AttemptResult.FAILED and holding.phase is not None and holding.fresh
+        outcome = self._after_down(holding, error)
+        # A resource for which `alive` has never worked may be absent although `down` fails.
+        never_live = outcome is AttemptResult.FAILED and holding.phase is not None and holding.fresh
         # A built-in hook fails only if the resource is present, and a service that failed to start
         # may have left a part behind, such as a mount.
         if (
@@ -397,16 +422,19 @@ class Attempts:
             and not (is_own(call.hook) or call.hook.service)
         ):
             return await self._resolve_never_live(datum, holding)
-        return end
+        return outcome
 
     def _after_down(self, holding: Holding, error: HookFailed | None) -> AttemptResult:
+        """Classify the result of `down`; a failed release under a claim is to be retried."""
         if error is None:
             return AttemptResult.GONE
         if self._stopped:
             return AttemptResult.UNDECIDED
         if holding.phase is None:
-            cleans = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
-            return AttemptResult.FAILED if cleans or holding.superseded else AttemptResult.GONE
+            retry_cleanup = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
+            return (
+                AttemptResult.FAILED if retry_cleanup or holding.superseded else AttemptResult.GONE
+            )
         return AttemptResult.FAILED
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
@@ -418,17 +446,26 @@ class Attempts:
         elif (needed := _needed(call, holding)) is None:
             ended = HookResult(0.0)
         elif needed.hook.units:
-            starting = attempt(self._runner, needed)
-            kill = partial(self._permit.kill, call.datum)
-            guarded = self._resource_table.system.exclusive
-            self._starting[call.datum] = kill if guarded else starting.cancel
-            ended = await starting
-            if self._starting.pop(call.datum, None) is None and isinstance(ended, HookFailed):
-                raise CancelledError()
+            ended = await self._start_units(needed)
         else:
             ended = await attempt(self._runner, needed)
         seconds = self._clock.seconds() - began
         return self._note(call, holding, ended, seconds, self._hook_queue.outstanding)
+
+    async def _start_units(self, call: HookCall) -> HookResult | HookFailed:
+        """Run an `alive` that waits for systemd, in such a way that `abandon` can end it.
+
+        :raises CancelledError: it has failed after it was abandoned.
+        """
+        starting = attempt(self._runner, call)
+        kill = partial(self._permit.kill, call.datum)
+        guarded = self._resource_table.system.exclusive
+        self._starting[call.datum] = kill if guarded else starting.cancel
+        result = await starting
+        abandoned = self._starting.pop(call.datum, None) is None
+        if abandoned and isinstance(result, HookFailed):
+            raise CancelledError()
+        return result
 
     def _note(
         self,

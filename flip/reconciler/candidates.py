@@ -1,4 +1,9 @@
-"""The selection of the nodes that may own a system's data points, as pure functions."""
+"""The selection of the nodes that may own a system's data points, as pure functions.
+
+The *candidates* are the present nodes with the best eligibility state and, among those, the lowest
+penalty. Only they are assigned data points. The results depend only on gossiped state and the
+configuration, so nodes with the same view agree.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +63,9 @@ def candidates(
             return Candidates(least_penalized(servers, penalties))
     if not states or EligibilityState.UNKNOWN in states.values():
         return Candidates(frozenset())  # wait for the first health check result
-    all_nodes = frozenset(id for id, one in states.items() if one is not EligibilityState.EXCLUDED)
+    all_nodes = frozenset(
+        id for id, state in states.items() if state is not EligibilityState.EXCLUDED
+    )
     if not all_nodes:
         return Candidates(all_nodes, PlacementMode.RELEASE, nobody_fit=True)
     if EligibilityState.UNFIT not in states.values():
@@ -133,9 +140,14 @@ def stay(
     :param claims: returns the claims on a data point, by node.
     :param placed: `compute_owners` for the given eligible nodes, for unclaimed data points.
     """
-    fresh = placed(frozenset(id for id, one in states.items() if one is EligibilityState.UNFIT))
-    owners = ((one, retaining_node(claims(one), states, servers) or fresh.get(one)) for one in data)
-    return {datum: owner for datum, owner in owners if owner is not None}
+    unfit = frozenset(id for id, state in states.items() if state is EligibilityState.UNFIT)
+    if_unclaimed = placed(unfit)
+    owners = {}
+    for datum in data:
+        owner = retaining_node(claims(datum), states, servers) or if_unclaimed.get(datum)
+        if owner is not None:
+            owners[datum] = owner
+    return owners
 
 
 def retaining_node(
@@ -151,14 +163,15 @@ def retaining_node(
     :param claims: the claims on the data point, by node.
     :param servers: the system's nodes, in order.
     """
-    found = [
-        (_RETENTION_ORDER[claims[id]], place)
-        for place, id in enumerate(servers)
+    claimants = [
+        id
+        for id in servers
         if id in claims
         and states.get(id, EligibilityState.EXCLUDED) is not EligibilityState.EXCLUDED
         and (claims[id] is Phase.HELD or states[id] is not EligibilityState.FAILING)
     ]
-    return servers[min(found)[1]] if found else None
+    # Among equal claims, the first server wins.
+    return min(claimants, key=lambda id: _RETENTION_ORDER[claims[id]], default=None)
 
 
 _RETENTION_ORDER = {Phase.HELD: 0, Phase.TAKING: 1, Phase.RELEASING: 2, Phase.UNSURE: 3}

@@ -6,6 +6,9 @@ configuration leaves unchanged. It gossips a fingerprint of the others, so that 
 same data points recognize each other as *partners*, and share them by the usual rules.
 
 `flip.reconciler.precedence` is the second half: who must give way.
+
+A node is *outdated* while a present peer runs a different configuration of a higher rank
+(`flip.reconciler.config_ranks`). `ClusterView` owns the `Caretaking`, and clears its cache.
 """
 
 from __future__ import annotations
@@ -174,6 +177,7 @@ class Caretaking:
         return comparison_of(self._roster[id].record, system) == COMPLETE
 
     def _derive_duty(self, system: str) -> Duty:
+        """Compute `duty` for a system in which some data points are unchanged."""
         if not self._newest.can_get_lease(system):
             return NO_DUTY
         data = self._newest.unchanged[system].data
@@ -181,17 +185,38 @@ class Caretaking:
         partners = {id for id in peers if self._is_partner(id, system)}
         best = min(self.ability(id, system) for id in (self._roster.me, *partners))
         if any(self._can_serve(id, system, best) for id in self._newest.up_to_date_servers(system)):
+            # No caretaker is needed, but unchanged replicas wait for no peer.
             return NO_DUTY if self._config.systems[system].type in ONE_OWNER else Duty(data)
-        others = frozenset(peers) - partners
-        current = frozenset(filter(self._newest.has_summaries, others))  # by version of flip
-        overruled = frozenset(id for id in others if self._is_overruled(id, system, best))
+        return self._caretaker_duty(system, data, frozenset(peers) - partners, best)
+
+    def _caretaker_duty(
+        self, system: str, data: frozenset[str], passed_over: frozenset[str], best: Ability
+    ) -> Duty:
+        """Return the duty of a caretaker.
+
+        :param passed_over: the present peers that are not its partners.
+        :param best: the best ability among this node and its partners.
+        """
+        # Only the versions of flip that send summaries give way to a caretaker.
+        yielding = frozenset(filter(self._newest.has_summaries, passed_over))
+        overruled = frozenset(id for id in passed_over if self._is_overruled(id, system, best))
         broken = NOBODY
         if best is Ability.ABLE:
-            broken = frozenset(id for id in overruled & current if self.ability(id, system) > best)
-        unyielding = frozenset(id for id in others - current if not self._ranks.is_outdated(id))
-        return Duty(data, True, others, overruled, broken, unyielding)
+            broken = frozenset(id for id in overruled & yielding if self.ability(id, system) > best)
+        unyielding = frozenset(
+            id for id in passed_over - yielding if not self._ranks.is_outdated(id)
+        )
+        return Duty(
+            data,
+            caretaker=True,
+            passed_over=passed_over,
+            overruled=overruled,
+            broken=broken,
+            unyielding=unyielding,
+        )
 
     def _is_partner(self, id: str, system: str) -> bool:
+        """Return whether a peer has this node's placement and the same unchanged data points."""
         record = self._roster[id].record
         same_placement = record is not None and record.config_digest == self._config.digest
         fingerprint = self._newest.unchanged[system].fingerprint
@@ -206,6 +231,7 @@ class Caretaking:
         return self.ability(id, system) <= worst
 
     def _is_overruled(self, id: str, system: str, best: Ability) -> bool:
+        """Return whether a peer's claims are no reason for this caretaker to yield."""
         if self._roster[id].claims is None:
             return False  # it would release, and this node could not tell
         if not self._ranks.outranked_by((id,)):
@@ -215,4 +241,5 @@ class Caretaking:
         return not (self._has_compared(id, system) and self._can_serve(id, system, best))
 
     def _has_compared(self, id: str, system: str) -> bool:
+        """Return whether a peer has compared a system with the newest configuration."""
         return comparison_of(self._roster[id].record, system) is not None

@@ -38,12 +38,12 @@ class ClaimConflictCheck:
         self._clock = clock
         self._propagation_time = propagation_time
         self._changes: defaultdict[str, list[float]] = defaultdict(list)  # times of the last two
-        self._servers: dict[str, frozenset[str]] = {}
+        self._servers: dict[str, frozenset[str]] = {}  # the latest candidates, by system
         self._placements: defaultdict[str, list[Mapping[str, str]]] = defaultdict(list)
         self._unanswered: dict[Point, set[str]] = {}  # per claim, the peers yet to respond
-        self._new: dict[Point, None] = {}
+        self._new: dict[Point, None] = {}  # an ordered set of the claims for the next `questions`
         self._contenders: dict[str, list[str]] = {}  # cached for one reconciliation pass
-        self._switched = -math.inf
+        self._switched = -math.inf  # when the configuration last changed
 
     def switch(self, propagation_time: float) -> None:
         """Apply a new configuration.
@@ -62,7 +62,8 @@ class ClaimConflictCheck:
             changes = 1 if before is None else len(servers ^ before)
             self._servers[system] = servers
             now = self._clock.seconds()
-            self._changes[system] = [*self._changes[system], *[now] * changes][-2:]
+            times = self._changes[system] + [now] * changes
+            self._changes[system] = times[-2:]
         placements = self._placements[system]
         if not placements or placements[-1] is not placement.owners:
             self._placements[system] = [*placements, placement.owners][-PLACEMENTS:]
@@ -70,17 +71,19 @@ class ClaimConflictCheck:
     def is_complete(self, system: str, datum: str) -> bool:
         """Return whether no reachable peer can be acquiring the data point concurrently."""
         unanswered = self._unanswered.get((system, datum))
-        return not unanswered if unanswered is not None else not self._disputed(system)
+        if unanswered is None:  # no check was opened
+            return not self._disputed(system)
+        return not unanswered
 
     def open(self, system: str, datum: str) -> bool:
         """Start the check for a claim if necessary; return whether any peer has yet to respond."""
         if (system, datum) not in self._unanswered:
             if system not in self._contenders:
                 self._contenders[system] = self._cluster_view.contenders(system)
-            others = set(self._contenders[system])
-            if len(others) > MANY:
-                others &= {owners.get(datum) for owners in self._placements[system]}
-            self._unanswered[system, datum] = others
+            rivals = set(self._contenders[system])
+            if len(rivals) > MANY:
+                rivals &= {owners.get(datum) for owners in self._placements[system]}
+            self._unanswered[system, datum] = rivals
             self._new[system, datum] = None
         return bool(self._unanswered[system, datum])
 
@@ -105,13 +108,13 @@ class ClaimConflictCheck:
         checked = []
         for point, unanswered in question:
             unanswered.discard(member)
-            if (
-                not unanswered and self._unanswered.get(point) is unanswered
-            ):  # not superseded by a later claim
+            is_current = self._unanswered.get(point) is unanswered  # no later claim has replaced it
+            if is_current and not unanswered:
                 checked.append(point)
         return checked
 
     def _disputed(self, system: str) -> bool:
+        """Return whether peers may currently compute a different placement for a system."""
         if self._cluster_view.caretaking.duty(system).caretaker:
             return True  # peers with a different configuration compute a different placement
         since = self._clock.seconds() - self._propagation_time

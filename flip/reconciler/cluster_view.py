@@ -2,6 +2,10 @@
 
 The view is derived from the roster and indexed, so that the cost of an update is proportional to
 what changed in the record.
+
+The reconciler passes each membership change to `learn`; all other parts only query the view. A node
+is *present* unless it is down or has left. A present peer whose claims are *unknown* may hold
+anything (R2). An *obstacle* is a reason other than a peer's claim not to acquire a data point.
 """
 
 from __future__ import annotations
@@ -51,13 +55,22 @@ def decision_fields(record: Record | None) -> object:
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
     """Group data points by system, preserving their order."""
     data: dict[str, list[str]] = {}
-    for system, some in groupby(points, itemgetter(0)):
-        data.setdefault(system, []).extend(map(itemgetter(1), some))
+    for system, run in groupby(points, itemgetter(0)):
+        data.setdefault(system, []).extend(map(itemgetter(1), run))
     return data
 
 
 class RivalClaims(NamedTuple):
-    """A summary of the peers' claims on one data point; see `decision.Situation`."""
+    """A summary of the peers' claims on one data point, from which a `Situation` is built.
+
+    :ivar contested: a peer claims it or may claim it, or an obstacle applies.
+    :ivar blocked: a peer's claim is unknown or not merely taking, or an obstacle applies.
+    :ivar served: a peer holds it or is acquiring it.
+    :ivar outranked: this node must drop its claim.
+    :ivar outranking: every peer drops its claim once this node has one.
+    :ivar first: this node wins the tie if it and these peers claim at the same time.
+    :ivar vacant: no peer's claim will last.
+    """
 
     contested: bool
     blocked: bool
@@ -68,8 +81,24 @@ class RivalClaims(NamedTuple):
     vacant: bool
 
 
-NO_RIVALS = RivalClaims(False, False, False, False, outranking=True, first=True, vacant=True)
-OBSTRUCTED = RivalClaims(True, True, False, False, outranking=False, first=True, vacant=False)
+NO_RIVALS = RivalClaims(
+    contested=False,
+    blocked=False,
+    served=False,
+    outranked=False,
+    outranking=True,
+    first=True,
+    vacant=True,
+)
+OBSTRUCTED = RivalClaims(
+    contested=True,
+    blocked=True,
+    served=False,
+    outranked=False,
+    outranking=False,
+    first=True,
+    vacant=False,
+)
 
 
 class ClusterView:
@@ -104,7 +133,8 @@ class ClusterView:
         # A peer whose claims have not been received in this run may hold anything (R2).
         self._unknown = set(roster.others)
         self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
-        self._reserved: set[str] = set()
+        self._reserved: set[str] = set()  # the systems from which all peers count as excluded
+        # The arguments of each call of `add_obstacle`.
         self._obstacles: list[tuple[Obstacle, Callable[[str], bool], bool]] = []
         self._claim_observers: list[Callable[[str, list[str]], None]] = []
         self._configure(config)
@@ -115,7 +145,8 @@ class ClusterView:
         self.newest.switch(config)
         self.caretaking.switch(config)
         self.precedence.switch(config)
-        self._config = self._active.current = config
+        self._config = config
+        self._active.current = config
         self.cohosts.clear_cache()
         self._servers = {name: config.servers_of(name) for name in config.systems}
         # A peer's configuration may list a group member as a separate data point.
@@ -124,12 +155,12 @@ class ClusterView:
             for name, system in config.systems.items()
             for point in system.special.values()
         }
-        self._group = {
+        self._group = {  # the group of each such member
             (name, member): (name, id)
             for (name, id), rest in self._members.items()
             for member in rest
         }
-        self._grouped = {name for name, _ in self._group}
+        self._grouped = {name for name, _ in self._group}  # the systems that have groups
         self._states: dict[str, Mapping[str, EligibilityState]] = {}  # cached until one changes
         self._candidates: dict[str, Candidates] = {}  # cached together with `_states`
         self._outranked_peers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
@@ -146,19 +177,20 @@ class ClusterView:
         added = self._newcomers | (listed - self._config.servers.keys())
         self._newcomers = {id for id in added & listed if self._roster[id].record is None}
         self._unknown &= listed
-        gone = self._config.servers.keys() - listed
-        left = self._forget(gone) if gone else []
+        removed = self._config.servers.keys() - listed
+        abandoned = self._forget(removed) if removed else []
         self._configure(config)
-        return left
+        return abandoned
 
-    def _forget(self, gone: Set[str]) -> list[Point]:
-        left: list[Point] = []
+    def _forget(self, removed: Set[str]) -> list[Point]:
+        """Delete the claims of removed nodes; return the data points that they claimed."""
+        abandoned: list[Point] = []
         for system, index in self._claimants.items():
-            data = [datum for datum, claims in index.items() if not gone.isdisjoint(claims)]
-            for id in gone:
+            data = [datum for datum, claims in index.items() if not removed.isdisjoint(claims)]
+            for id in removed:
                 self._index(id, system, data, {})
-            left += zip(repeat(system), data)
-        return left
+            abandoned += zip(repeat(system), data)
+        return abandoned
 
     def add_obstacle(
         self, obstacle: Obstacle, concerns: Callable[[str], bool], *, always: bool = False
@@ -178,8 +210,7 @@ class ClusterView:
         """Set whether all peers count as excluded from a system, whatever they advertise."""
         if reserved != (system in self._reserved):
             self._reserved ^= {system}
-            self._states.clear()
-            self._candidates.clear()
+            self._clear_eligibility()
 
     def uniform(self, system: str) -> bool:
         """Return whether the system's data points with equal `claimants` have equal `rivals`."""
@@ -190,9 +221,9 @@ class ClusterView:
         """Return why a data point must not be acquired yet even if unclaimed, or None."""
         for obstacle, _, always in self._obstacles:
             if always or self._config.systems[system].type in ONE_OWNER:
-                why = obstacle(system, datum)
-                if why is not None:
-                    return why
+                reason = obstacle(system, datum)
+                if reason is not None:
+                    return reason
         return None
 
     def learn(self, change: Change) -> list[Point]:
@@ -204,8 +235,7 @@ class ClusterView:
             or change.state is not change.state_before
             or self._failbacks(change.record) != self._failbacks(change.record_before)
         ):
-            self._states.clear()
-            self._candidates.clear()
+            self._clear_eligibility()
         if change.member == self._roster.me:
             return []
         self.version += 1
@@ -213,12 +243,15 @@ class ClusterView:
             self._outranked_peers.clear()
         if change.record is not None and change.member in self._newcomers:
             self._newcomers.remove(change.member)
-            self._states.clear()
-            self._candidates.clear()
+            self._clear_eligibility()
         if change.claims is None and change.member not in self._newcomers:
             self._unknown.add(change.member)
         else:
             self._unknown.discard(change.member)
+        return self._learn_claims(change)
+
+    def _learn_claims(self, change: Change) -> list[Point]:
+        """Index a peer's changed claims; return their data points, with groups for members."""
         if change.claims is change.claims_before:
             return []
         before = change.claims_before or NO_CLAIMS
@@ -236,6 +269,11 @@ class ClusterView:
         self.newest.receive(received)
         self._clear_derived()
         self.version += 1
+
+    def _clear_eligibility(self) -> None:
+        """Discard the cached eligibility states and candidates."""
+        self._states.clear()
+        self._candidates.clear()
 
     def _clear_derived(self) -> None:
         """Discard what depends on any node's record, or on the summary."""
@@ -262,16 +300,18 @@ class ClusterView:
 
     def eligibility_states(self, system: str) -> Mapping[str, EligibilityState]:
         """Return the eligibility state of each node of a system that is present and staying."""
-        found = self._states.get(system)
-        if found is None:
-            found = self._states[system] = {
+        states = self._states.get(system)
+        if states is None:
+            states = self._states[system] = {
                 id: self.eligibility_state(id, system)
                 for id in self._servers[system]
                 if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
             }
             if system in self._reserved:
-                found |= dict.fromkeys(found.keys() - {self._roster.me}, EligibilityState.EXCLUDED)
-        return found
+                states |= dict.fromkeys(
+                    states.keys() - {self._roster.me}, EligibilityState.EXCLUDED
+                )
+        return states
 
     def eligibility_state(self, id: str, system: str) -> EligibilityState:
         """Return the eligibility state of any node for a system, even if it is absent."""
@@ -305,7 +345,8 @@ class ClusterView:
     def awaits_restart(self, system: str) -> bool:
         """Return whether a node is ineligible for a system because it hands over for a restart."""
         records = (self._roster[id].record for id in self.eligibility_states(system))
-        return ExclusionCause.RESTARTING in (exclusion_cause(one, system) for one in records if one)
+        causes = (exclusion_cause(record, system) for record in records if record)
+        return ExclusionCause.RESTARTING in causes
 
     def penalty(self, id: str, system: str) -> int:
         """Return the sum of the penalties of a node's failing checks for a system."""
@@ -316,15 +357,15 @@ class ClusterView:
 
     def candidates(self, system: str) -> Candidates:
         """Return the nodes that may be assigned a system's data points."""
-        found = self._candidates.get(system)
-        if found is None:
+        chosen = self._candidates.get(system)
+        if chosen is None:
             all_unfit = self._config.systems[system].all_unfit
-            found = candidates(self.eligibility_states(system), all_unfit, self._penalties(system))
-            self._candidates[system] = found
-        return found
+            chosen = candidates(self.eligibility_states(system), all_unfit, self._penalties(system))
+            self._candidates[system] = chosen
+        return chosen
 
     def stand_ins(self, system: str) -> frozenset[str]:
-        """Return `Caretaking.stand_ins`."""
+        """Return the nodes that would be candidates without the peers that acquire nothing (R7)."""
         return self.caretaking.stand_ins(system)
 
     def candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]:
@@ -355,9 +396,11 @@ class ClusterView:
 
     def serving(self, system: str) -> frozenset[str]:
         """Return the healthy peers that hold or are acquiring any data point of a system."""
-        points = self._claimants[system].values()
-        serve = {id for claims in points for id, phase in claims.items() if phase in SERVING}
-        return frozenset(serve & self.fit(system))
+        claims_by_point = self._claimants[system].values()
+        servers = {
+            id for claims in claims_by_point for id, phase in claims.items() if phase in SERVING
+        }
+        return frozenset(servers & self.fit(system))
 
     def may_serve(self, system: str) -> frozenset[str]:
         """Like `serving`, but include peers whose claims cannot be read."""
@@ -416,10 +459,10 @@ class ClusterView:
 
         An outdated peer does not act on an unsure claim.
         """
-        own = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
+        own_claims = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
         outdated = set(filter(self.ranks.is_outdated, self.ranks.differing()))
         for datum in self._config.systems[system].data:
-            if datum not in own:
+            if datum not in own_claims:
                 claims = self.claims(system, datum).items()
                 if all(phase is Phase.UNSURE and id in outdated for id, phase in claims):
                     yield datum
@@ -455,12 +498,14 @@ class ClusterView:
 
     def claims(self, system: str, datum: str) -> dict[str, Phase | None]:
         """Return present peers' claims on a data point; None marks a peer with unknown claims."""
-        found: dict[str, Phase | None] = dict(self.present_claimants(system, datum))
+        phases: dict[str, Phase | None] = dict(self.present_claimants(system, datum))
         for member in self._members.get((system, datum), ()):
             for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):
-                    found[id] = max(phase, found.get(id) or phase, key=STRENGTH.index)
-        return found | self.unknown_claims(system) if self._unknown else found
+                    phases[id] = max(phase, phases.get(id) or phase, key=STRENGTH.index)
+        if self._unknown:
+            return phases | self.unknown_claims(system)
+        return phases
 
     def absent(self) -> frozenset[str]:
         """Return the members that are down or have left."""
@@ -472,13 +517,13 @@ class ClusterView:
 
     def unknown_claims(self, system: str) -> dict[str, Phase | None]:
         """Return the present peers of a system whose claims are unknown."""
-        found = self._wildcards.get(system)
-        if found is None:
+        claims = self._wildcards.get(system)
+        if claims is None:
             unknown = self.unknown()
-            found = self._wildcards[system] = {
+            claims = self._wildcards[system] = {
                 id: None for id in self._possible_servers(system) if id in unknown
             }
-        return found
+        return claims
 
     def _possible_servers(self, system: str) -> tuple[str, ...]:
         """Return the servers of a system, with those that a newer configuration adds to it."""
@@ -507,31 +552,32 @@ class ClusterView:
         )
 
     def better_holder(self, system: str, datum: str) -> str | None:
-        """Return `Precedence.better_holder`."""
+        """Return the peer that keeps a data point if this node holds it as well (R7)."""
         return self.precedence.better_holder(system, datum)
 
     def displaced(self, system: str) -> bool:
-        """Return `Precedence.displaced`."""
+        """Return whether the peers that have `superseded` this node must claim what it holds."""
         return self.precedence.displaced(system)
 
     def superseded(self, system: str) -> bool:
-        """Return `Precedence.superseded`."""
+        """Return whether peers with unreadable claims serve in place of this outdated node."""
         return self.precedence.superseded(system)
 
     def _later(self, system: str) -> frozenset[str]:
         """Return the peers over which this node wins when both claim a data point at once."""
-        found = self._outranked_peers.get(system)
-        if found is None:
-            places = self._servers[system]
+        peers = self._outranked_peers.get(system)
+        if peers is None:
+            servers = self._servers[system]
             me = self._roster.me
-            after = places[places.index(me) :] if me in places else ()
+            later_servers = servers[servers.index(me) :] if me in servers else ()
             ranks = {id: self.ranks.of(id) for id in self._roster.others}
-            found = self._outranked_peers[system] = frozenset(
+            peers = self._outranked_peers[system] = frozenset(
                 id
                 for id, rank in ranks.items()
-                if rank and (rank < self.ranks.own or (rank == self.ranks.own and id in after))
+                if rank
+                and (rank < self.ranks.own or (rank == self.ranks.own and id in later_servers))
             )
-        return found
+        return peers
 
     def contenders(self, system: str) -> list[str]:
         """Return the peers of a system that are present, reachable and not leaving."""
@@ -585,7 +631,7 @@ class ClusterView:
         me = self._roster.me
         claims = self.claimants(system, datum)
         others = self.candidates(system).servers - {me}
-        waits = others and me in self.able_to_serve(system)
+        waits = bool(others) and me in self.able_to_serve(system)
         return not waits or any(claims.get(id) is Phase.HELD for id in others)
 
     def _leaves(self, id: str) -> bool:

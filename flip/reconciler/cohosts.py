@@ -1,4 +1,8 @@
-"""The peers that run on the same host as this node (R4)."""
+"""The peers that run on the same host as this node (R4).
+
+The reconciler asks this module before it cleans up a possible leftover of a previous run, so that
+it does not remove a VIP that such a peer serves.
+"""
 
 from __future__ import annotations
 
@@ -6,11 +10,16 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from flip.config import ConfigSource
+from flip.config import ConfigSource, System
 from flip.programs.call import HookCall
 from flip.wire.claims import Phase
 
 ADDRESS_HOOK = "ip_down"
+"""The bundled `down` hook that removes a VIP.
+
+`flip.reconfiguration.inspection.ADDRESS_HOOK` is a different one: the `alive` hook, `ip_up`.
+"""
+
 PLACE = ("interface", "prefix", "virtual_mac")  # the settings that make two VIPs different ones
 
 
@@ -41,8 +50,9 @@ class Cohosts:
         config = self._config.current
         if name not in self._ids:
             system = config.systems.get(name)
-            shared = system and (system.provider or system.units or system.down == ADDRESS_HOOK)
-            peers = [id for id in config.servers_of(name) if id != config.id] if shared else []
+            peers = []
+            if system is not None and _acts_on_host(system):
+                peers = [id for id in config.servers_of(name) if id != config.id]
             self._ids[name] = [id for id in peers if self._is_local(config.servers[id].ip)]
         return self._ids[name]
 
@@ -62,12 +72,19 @@ class Cohosts:
     def sharing(self, down: HookCall) -> list[str]:
         """Return the cohosts that add every address which a call would remove."""
         configs = self.configs(down.system, down.datum)
-        systems = self._config.current.systems
-        point = systems[down.system].special.get(down.datum) if configs else None
-        if not configs or not set(down.members) <= set(point.members if point else (down.datum,)):
+        if not configs:
             return []
-        own = _place(json.loads(down.config))
-        return [id for id, config in configs.items() if _place(config) == own]
+        point = self._config.current.systems[down.system].special.get(down.datum)
+        configured_members = point.members if point else (down.datum,)
+        if not set(down.members) <= set(configured_members):
+            return []
+        place = _place(json.loads(down.config))
+        return [id for id, config in configs.items() if _place(config) == place]
+
+
+def _acts_on_host(system: System) -> bool:
+    """Return whether a system's resources are known to belong to the host, not to one node."""
+    return bool(system.provider or system.units or system.down == ADDRESS_HOOK)
 
 
 def _place(config: Mapping[str, Any]) -> list[Any]:

@@ -1,4 +1,9 @@
-"""Which nodes run the prevailing configuration, and which are outdated (R7)."""
+"""Which nodes run the prevailing configuration, and which are outdated (R7).
+
+The *rank* of a configuration is its version and then its digest. A node is *outdated* while a
+present peer with a different digest outranks it. Otherwise it is up to date, or *planning*: it may
+act on its own placement. `ClusterView` keeps the `ConfigRanks` current.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,7 @@ from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.files import file_report
 from flip.wire.messages import Record
 
-Rank = tuple[int, bytes]
+Rank = tuple[int, bytes]  # the version and digest of a configuration
 
 
 def rank(record: Record) -> Rank:
@@ -40,7 +45,10 @@ def outdated_among(records: Mapping[str, Record]) -> set[str]:
     return {
         id
         for id, record in records.items()
-        if any(other > rank(record) and other[1] != record.config_digest for other in ranks)
+        if any(
+            (version, digest) > rank(record) and digest != record.config_digest
+            for version, digest in ranks
+        )
     }
 
 
@@ -76,11 +84,14 @@ class ConfigRanks:
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
-        self._planning = self._differing = self._highest = None
+        self._planning = None
+        self._differing = None
+        self._highest = None
         if change.state is State.DOWN:  # a peer that has left holds nothing when it returns
             self._down.add(change.member)
         elif change.member in self._down:
             ahead = self.ahead()
+            # All peers that are ahead were down, so this node may have served in their place.
             if change.member in ahead and ahead <= self._down:
                 self.apply(MismatchEvent.SEPARATED)
             self._down.remove(change.member)
@@ -117,6 +128,7 @@ class ConfigRanks:
         if id == self._roster.me:
             return self._config.revision
         record = self._roster[id].record
+        # A record has the number plus one, or 0 if the node does not use revisions.
         return max(record.revision - 1, 0) if record else 0
 
     def lacks_revision(self, id: str) -> bool:
@@ -127,7 +139,7 @@ class ConfigRanks:
         return record.config_version < ABOVE_FILES <= self._config.config_version
 
     def differing(self) -> list[str]:
-        """Return the present nodes that run a different configuration."""
+        """Return the present nodes whose configuration has a different digest."""
         if self._differing is None:
             self._differing = [
                 member.id
@@ -159,7 +171,7 @@ class ConfigRanks:
     def newest(self) -> list[str]:
         """Return the present peers that run the newest configuration."""
         highest = self.highest()
-        return [id for id, found in self._present_ranks().items() if found == highest]
+        return [id for id, peer_rank in self._present_ranks().items() if peer_rank == highest]
 
     def _present_ranks(self) -> dict[str, Rank]:
         present = (self._roster[id] for id in self._roster.others if self._roster.present(id))
@@ -180,7 +192,9 @@ class ConfigRanks:
             return frozenset()
         ranks = self._present_ranks()
         rival = max((ranks[id] for id in differing if id in ranks), default=self.own)
-        return frozenset(id for id, found in ranks.items() if found < self.own and found <= rival)
+        return frozenset(
+            id for id, peer_rank in ranks.items() if peer_rank < self.own and peer_rank <= rival
+        )
 
     def is_outdated(self, id: str) -> bool:
         """Return whether a node's configuration is known to rank below this node's."""

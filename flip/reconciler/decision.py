@@ -1,6 +1,10 @@
 """The decision for one data point: rules R1 to R4 and R7 as a pure function.
 
 docs/internals/design.md defines the rules and the faults that they prevent.
+
+`flip.reconciler.situations` builds the `Situation`, and `SystemReconciler` carries out the `Step`.
+A claim has one of four phases: taking, held, releasing, or unsure after a restart or stall. An
+*idle* claim is in the taking phase with nothing started, so it can be withdrawn without `down`.
 """
 
 from __future__ import annotations
@@ -95,6 +99,7 @@ def decide(now: Situation) -> Step:
 
 
 def _while_not_acting(now: Situation, idle_claim: bool) -> Step:
+    """Decide on a claim while this node lacks quorum or is not ready (R1)."""
     if idle_claim:
         # No hook has run under this claim, so there is nothing to keep.
         return Step.WITHDRAW
@@ -150,6 +155,7 @@ def _unsure(now: Situation) -> Step:
     return Step.TAKE
 
 
+# The step that retries the failed hook of a phase.
 _INTENDED = {Phase.TAKING: Step.TAKE, Phase.RELEASING: Step.RELEASE}
 
 _BY_PHASE = {

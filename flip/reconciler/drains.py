@@ -36,38 +36,45 @@ class DrainState(msgspec.Struct, frozen=True):
 
     def drained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> DrainState:
         """Return the result of `flip drain`; None stands for the node."""
-        added = configured if systems is None else systems
-        return replace(self, systems=self.systems.union(added), node=self.node or systems is None)
+        if systems is None:
+            return replace(self, systems=self.systems.union(configured), node=True)
+        return replace(self, systems=self.systems.union(systems))
 
     def undrained(self, systems: Iterable[str] | None, configured: Iterable[str]) -> DrainState:
         """Return the result of `flip undrain`. A node's drain ends with its last system's."""
         if systems is None:
             return DrainState()
-        left = self.systems.difference(systems)
-        return replace(self, systems=left, node=self.node and not left.isdisjoint(configured))
+        remaining = self.systems.difference(systems)
+        return replace(
+            self, systems=remaining, node=self.node and not remaining.isdisjoint(configured)
+        )
 
     def configured(self, resources: Resources) -> DrainState:
         """Return the result of a start or a change, given the resources of the node's systems."""
-        found = origins(self.resources, resources)
+        predecessors = origins(self.resources, resources)
+        # A system is drained if it continues a drained one. If it continues none, it is drained if
+        # its name was, or the whole node is.
         drained = {
             name
-            for name, former in found.items()
+            for name, former in predecessors.items()
             if not self.systems.isdisjoint(former or (name,)) or (self.node and not former)
         }
-        removed = self.systems.difference(resources, *found.values())
-        kept = {name: self.resources[name] for name in removed & self.resources.keys()}
-        return DrainState(removed | drained, self.node, {**kept, **resources})
+        removed = self.systems.difference(resources, *predecessors.values())
+        removed_resources = {name: self.resources[name] for name in removed & self.resources.keys()}
+        return DrainState(removed | drained, self.node, {**removed_resources, **resources})
 
     def skipped(self, before: Resources, after: Resources) -> DrainState:
         """Return the state to configure if the changes between two configurations are unknown.
 
         A drained system that is gone without a trace may have become any system that is new.
         """
-        found = origins(before, after)
-        continued = {one for name, former in found.items() if after[name] for one in former}
+        predecessors = origins(before, after)
+        continued = {
+            origin for name, former in predecessors.items() if after[name] for origin in former
+        }
         if not any(before.get(name) for name in self.systems - continued):
             return self
-        new = (name for name, former in found.items() if not former)
+        new = (name for name, former in predecessors.items() if not former)
         return replace(self, systems=self.systems.union(new))
 
 
@@ -94,9 +101,9 @@ class Drains:
         self._systems = systems
         drain = self._stored()
         if skipped and drain.systems:
-            known = drain.systems
+            drained_before = drain.systems
             drain = drain.skipped(resources_by_system(before), resources_by_system(systems))
-            for name in sorted(drain.systems - known):
+            for name in sorted(drain.systems - drained_before):
                 text = (
                     f"{name}: {self._me} is drained, because this system may continue a drained one"
                     f" from revisions that it missed; 'flip undrain {name}' ends that"
@@ -118,9 +125,9 @@ class Drains:
         if not drain.systems:
             return {}
         drained = self.foresee(systems)
-        free = resources_by_system({name: systems[name] for name in systems.keys() - drained})
+        undrained = resources_by_system({name: systems[name] for name in systems.keys() - drained})
         return sources(
-            {**drain.resources, **resources_by_system(self._systems)}, free, drain.systems
+            {**drain.resources, **resources_by_system(self._systems)}, undrained, drain.systems
         )
 
     def add(self, systems: Iterable[str] | None) -> None:

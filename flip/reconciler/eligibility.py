@@ -86,8 +86,9 @@ class Eligibility:
         before = self._systems
         self._systems = tuple(systems)
         removed = set(before) - set(self._systems)
-        for one in [one for one in self.exclusions if one.system in removed]:
-            self.remove(one.cause, one.system, one.subject)
+        obsolete = [exclusion for exclusion in self.exclusions if exclusion.system in removed]
+        for exclusion in obsolete:
+            self.remove(exclusion.cause, exclusion.system, exclusion.subject)
         added = [name for name in self._systems if name not in before]
         now = self.clock.seconds()
         for (cause, subject), (message, end) in self._general.items():
@@ -110,20 +111,26 @@ class Eligibility:
     @property
     def ineligible(self) -> tuple[str, ...]:
         """The sorted names of the systems for which this node is ineligible."""
-        return tuple(sorted({one.system for one in self.exclusions}))
+        return tuple(sorted({exclusion.system for exclusion in self.exclusions}))
 
     @property
     def advertised_states(self) -> list[EligibilityState]:
         """The advertised state for each system in `ineligible`, in the same order."""
         return [
-            max(one.cause.advertised for one in self.exclusions if one.system == system)
+            max(
+                exclusion.cause.advertised
+                for exclusion in self.exclusions
+                if exclusion.system == system
+            )
             for system in self.ineligible
         ]
 
     def state(self, system: str) -> EligibilityState:
         """Return the worst eligibility state among a system's causes."""
-        found = (one.cause.state for one in self.exclusions if one.system == system)
-        return max(found, default=EligibilityState.FIT)
+        states = (
+            exclusion.cause.state for exclusion in self.exclusions if exclusion.system == system
+        )
+        return max(states, default=EligibilityState.FIT)
 
     def state_name(self, system: str) -> str:
         """Return the name under which operators are shown this node's state."""
@@ -139,14 +146,14 @@ class Eligibility:
         return max((cause.state for cause in causes), default=EligibilityState.FIT)
 
     def _causes(self, system: str) -> set[ExclusionCause]:
-        return {one.cause for one in self.exclusions if one.system == system}
+        return {exclusion.cause for exclusion in self.exclusions if exclusion.system == system}
 
     def advertised_cause(self, system: str) -> ExclusionCause:
         """Return the cause that peers are given for this node's state in a system."""
-        found = self._causes(system)
-        if ExclusionCause.LINK in found:  # it leaves no VIP working, whereas a setting may
-            found.discard(ExclusionCause.SETTING)
-        return max(found, key=lambda cause: cause.precedence, default=ExclusionCause.UNTOLD)
+        causes = self._causes(system)
+        if ExclusionCause.LINK in causes:  # it leaves no VIP working, whereas a setting may
+            causes.discard(ExclusionCause.SETTING)
+        return max(causes, key=lambda cause: cause.precedence, default=ExclusionCause.UNTOLD)
 
     def penalty(self, system: str) -> int:
         """Return the sum of the penalties that currently demote this node in a system."""
@@ -168,15 +175,17 @@ class Eligibility:
 
     def reasons(self, system: str) -> str | None:
         """Return why this node is ineligible for a system, or None if it is eligible."""
-        found = (text for one, text in self.exclusions.items() if one.system == system)
-        return "; ".join(dict.fromkeys(found)) or None
+        messages = (
+            text for exclusion, text in self.exclusions.items() if exclusion.system == system
+        )
+        return "; ".join(dict.fromkeys(messages)) or None
 
     def unhealthy(self, system: str) -> dict[Exclusion, str]:
         """Return the exclusions, such as health checks and links, that make this node unhealthy."""
         return {
-            one: text
-            for one, text in self.exclusions.items()
-            if one.system == system and one.cause.state is EligibilityState.UNFIT
+            exclusion: text
+            for exclusion, text in self.exclusions.items()
+            if exclusion.system == system and exclusion.cause.state is EligibilityState.UNFIT
         }
 
     def has(self, cause: ExclusionCause, system: str) -> bool:
@@ -205,11 +214,11 @@ class Eligibility:
             end = None if seconds is None else self.clock.seconds() + seconds
             self._general[cause, subject] = message, end
         for system in systems or self._systems:
-            one = Exclusion(system, cause, subject)
-            self._forget(one)
-            self.exclusions[one] = message or cause.message
+            exclusion = Exclusion(system, cause, subject)
+            self._forget(exclusion)
+            self.exclusions[exclusion] = message or cause.message
             if seconds is not None:
-                self._timers.start(seconds, self._expire, one)
+                self._timers.start(seconds, self._expire, exclusion)
         self.declare()
         self._scheduler.ask()
 
@@ -217,9 +226,10 @@ class Eligibility:
         """End an exclusion from one system, or by default from all."""
         if system is None:
             self._general.pop((cause, subject), None)
-        for one in list(self.exclusions):
-            if one.cause is cause and one.subject == subject and system in (None, one.system):
-                self._forget(one)
+        for exclusion in list(self.exclusions):
+            same_reason = exclusion.cause is cause and exclusion.subject == subject
+            if same_reason and system in (None, exclusion.system):
+                self._forget(exclusion)
         self._scheduler.ask()
 
     def declare(self) -> None:
@@ -227,7 +237,10 @@ class Eligibility:
         ineligible = self.ineligible
         penalties = {system: self.penalty(system) for system, _ in self._penalties}
         room = PENALTY_ROOM - sum(map(penalty_size, penalties))
-        for system in (one for one in ineligible if self.has(ExclusionCause.SETTING, one)):
+        for system in ineligible:
+            if not self.has(ExclusionCause.SETTING, system):
+                continue
+            # A harmful host setting is advertised as a drain with an additional penalty.
             room -= penalty_size(system) + 2  # it may need 32 bits
             if room >= 0:  # otherwise the node ties with drained ones
                 penalties[system] = self.penalty(system) + setting_penalty(
@@ -242,13 +255,15 @@ class Eligibility:
         self.exclusions.clear()
         self._timers.stop()
 
-    def _forget(self, one: Exclusion) -> None:
-        self.exclusions.pop(one, None)
-        self._timers.cancel(self._expire, one)
+    def _forget(self, exclusion: Exclusion) -> None:
+        self.exclusions.pop(exclusion, None)
+        self._timers.cancel(self._expire, exclusion)
 
-    def _expire(self, one: Exclusion) -> None:
-        why = self.exclusions.pop(one)
-        _log.info("eligible for {system} again (expired: {why})", system=one.system, why=why)
+    def _expire(self, exclusion: Exclusion) -> None:
+        message = self.exclusions.pop(exclusion)
+        _log.info(
+            "eligible for {system} again (expired: {why})", system=exclusion.system, why=message
+        )
         self._scheduler.ask()
 
 

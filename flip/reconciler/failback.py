@@ -56,7 +56,7 @@ class FailbackStage(enum.IntEnum):
     STARTING = 1  # it is not known yet whether peers were serving before this run began
     ABSENT = 2  # this node cannot serve
     RETURNING = 3  # it can again, and it is not known yet which peers serve
-    WAITING = 4
+    WAITING = 4  # it leaves the resources to the peers that it found serving
 
 
 class FailbackState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -136,12 +136,13 @@ def step(state: FailbackState, input: Input) -> FailbackState:
         return _after_peers(state, input)
     if state.stage is FailbackStage.ABSENT:
         return state  # the policy applies when this node recovers
-    return state.at(
-        FailbackStage.RETURNING if input is FailbackEvent.VOTED_DOWN else FailbackStage.ELIGIBLE
-    )
+    if input is FailbackEvent.VOTED_DOWN:
+        return state.at(FailbackStage.RETURNING)
+    return state.at(FailbackStage.ELIGIBLE)
 
 
 def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
+    """Follow this node's own health: a failure is an absence, and its end is a return."""
     promoted = health.penalty < state.penalty
     state = replace(state, penalty=health.penalty)
     if health.eligibility is EligibilityState.UNKNOWN:
@@ -152,14 +153,13 @@ def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
         return state  # a slow start is not an absence, because the peers may be starting too
     if health.eligibility >= EligibilityState.FAILING:
         return state.at(FailbackStage.ABSENT)
-    return (
-        state.at(FailbackStage.RETURNING)
-        if promoted or state.stage is FailbackStage.ABSENT
-        else state
-    )
+    if promoted or state.stage is FailbackStage.ABSENT:
+        return state.at(FailbackStage.RETURNING)
+    return state
 
 
 def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
+    """Begin a wait if peers are serving, or end one whose time or peers are gone."""
     if state.stage not in PENDING or peers.view in (PeerKnowledge.STALE, PeerKnowledge.UNHEARD):
         return state
     state = replace(state, incumbents=state.incumbents - peers.equals)
@@ -198,7 +198,7 @@ def inherit(origins: Iterable[FailbackState], node: FailbackStage) -> FailbackSt
     :param node: the stage of this node as a whole, which is not `ELIGIBLE` while it catches up
         with the changes of an absence.
     """
-    return max(origins, key=lambda one: (one.stage, one.since), default=FailbackState(node))
+    return max(origins, key=lambda state: (state.stage, state.since), default=FailbackState(node))
 
 
 class FailbackMemory(Memory, frozen=True):
@@ -252,7 +252,9 @@ class Failback:
 
     def resume(self, memory: FailbackMemory) -> None:
         """Continue the previous run, which the peers have waited for."""
-        self._node, self._senior, self._resumed = memory.node, set(memory.senior), True
+        self._node = memory.node
+        self._senior = set(memory.senior)
+        self._resumed = True
         self._unassigned = dict(memory.unassigned)
         self.states = {
             name: memory.states.get(name, FailbackState(self._node)) for name in self._systems
@@ -273,14 +275,14 @@ class Failback:
         """Apply a new configuration; a system's state follows its resources."""
         before = self._systems
         self._systems = {name: config.systems[name] for name in systems}
-        known = self._unassigned | self.states
+        previous_states = self._unassigned | self.states
         self.states = {
             name: self._inherit(name, origins)
             for name, origins in system_origins(before, self._systems).items()
         }
         self._unassigned = {
             name: state
-            for name, state in known.items()
+            for name, state in previous_states.items()
             if state.stage is FailbackStage.WAITING
             and name in config.systems
             and name not in self.states
@@ -306,7 +308,7 @@ class Failback:
 
     def _inherit(self, name: str, origins: Iterable[str]) -> FailbackState:
         """Return a system's state after a change; a wait resumes if the system is given back."""
-        states = [self.states[one] for one in origins]
+        states = [self.states[origin] for origin in origins]
         if not states and name in self._unassigned:
             return self._unassigned[name]
         return inherit(states, self._node)
@@ -319,11 +321,12 @@ class Failback:
         :param health: its eligibility state and penalty then, by system.
         """
         now = self._eligibility.clock.seconds()
-        found = {}
+        awaited = {}
         peers = frozenset(self._membership.roster.others)
         senior = frozenset(self._senior)
         for name, origins in system_origins(self._systems, systems).items():
-            failback, (eligibility, penalty) = systems[name].failback, health[name]
+            failback = systems[name].failback
+            eligibility, penalty = health[name]
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
             able = eligibility < EligibilityState.FAILING
             state = self._inherit(name, origins)
@@ -332,8 +335,8 @@ class Failback:
                 state, Peers(now, failback, PeerKnowledge.CURRENT, able, peers, serving, senior)
             )
             waits = excluded_until(state, failback, PeerKnowledge.CURRENT) > now + SOON
-            found[name] = state.incumbents if waits else frozenset()
-        return found
+            awaited[name] = state.incumbents if waits else frozenset()
+        return awaited
 
     def member_changed(self, change: Change) -> None:
         """Record whether a newly seen peer was active before this node joined."""
@@ -349,7 +352,8 @@ class Failback:
     def voted_down(self) -> None:
         """Apply the failback policy after this node was voted down."""
         starting = self._node is FailbackStage.STARTING  # the votes are against the previous run
-        self._node = self._node if starting else FailbackStage.RETURNING
+        if not starting:
+            self._node = FailbackStage.RETURNING
         for name, state in self.states.items():
             if not (starting and state.stage is FailbackStage.STARTING):
                 self._advance(name, FailbackEvent.VOTED_DOWN)
@@ -374,13 +378,17 @@ class Failback:
     def undrain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
         """End any drain or deferred failback; the result is the same as for `drain`."""
         systems = None if systems is None else list(systems)
-        for name in [one for one in self.states if systems is None or one in systems]:
+        selected = [name for name in self.states if systems is None or name in systems]
+        for name in selected:
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
             if any(self._eligibility.has(cause, name) for cause in causes):
                 self._note(name, "undrained", f"{name}: {self._me} is no longer drained")
-        for name in list(self._unassigned) if systems is None else systems:
-            self._unassigned.pop(name, None)
+        if systems is None:
+            self._unassigned.clear()
+        else:
+            for name in systems:
+                self._unassigned.pop(name, None)
         self.drains.remove(systems)
         self._impose()
         self._eligibility.declare()
@@ -392,7 +400,8 @@ class Failback:
         state = before if event is None else step(before, event)
         eligibility = self._eligibility.state_without_setting(name)
         penalty = self._eligibility.penalty(name)
-        penalty += SETTING_PENALTY * self._eligibility.has(ExclusionCause.SETTING, name)
+        if self._eligibility.has(ExclusionCause.SETTING, name):
+            penalty += SETTING_PENALTY
         view = self._view(name, state)
         state = step(state, OwnHealth(eligibility, penalty, view))
         if state.stage in PENDING and view is not PeerKnowledge.STALE:
@@ -402,6 +411,7 @@ class Failback:
             self._report(name, before, state)
 
     def _view(self, name: str, state: FailbackState) -> PeerKnowledge:
+        """Return how far this node can rely on what it knows of a system's peers."""
         if not self._membership.ready:
             return PeerKnowledge.STALE
         if state.stage is FailbackStage.STARTING and self._cluster_view.may_serve(name):
@@ -419,11 +429,15 @@ class Failback:
         """Return whether a peer has a later revision; a new `failback` keeps the same digest."""
         roster = self._membership.roster
         records = (roster[id].record for id in roster.others if roster.present(id))
-        return any(one is not None and one.revision > self._revision + 1 for one in records)
+        # A record has the number of the revision plus one.
+        return any(
+            record is not None and record.revision > self._revision + 1 for record in records
+        )
 
     def _peers(
         self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState
     ) -> Peers:
+        """Collect what the state machine needs to know of a system's peers."""
         cluster = self._cluster_view
         returned = cluster.returned(name)
         stand_ins = cluster.returned_stand_ins(name)
@@ -464,6 +478,7 @@ class Failback:
                 self._eligibility.add(ExclusionCause.RETURNED, (name,), seconds=seconds)
 
     def _report(self, name: str, before: FailbackState, state: FailbackState) -> None:
+        """Log the beginning or the early end of a wait."""
         seconds = self._systems[name].failback
         waited = before.stage is FailbackStage.WAITING
         if state.stage is FailbackStage.WAITING and not (waited and state.since == before.since):
@@ -477,18 +492,22 @@ class Failback:
             and state.stage is FailbackStage.ELIGIBLE
             and self._eligibility.has(ExclusionCause.RETURNED, name)
         ):
-            fit = before.incumbents & self._cluster_view.fit(name)
-            if state.penalty < SETTING_PENALTY:
-                penalty = self._cluster_view.penalty
-                fit = frozenset(id for id in fit if penalty(id, name) < SETTING_PENALTY)
-            gone = ", ".join(sorted(fit or before.incumbents))
-            if not fit:
-                why = f"{gone} can no longer serve"
-            elif all(self._cluster_view.penalty(id, name) > state.penalty for id in fit):
-                why = f"the penalty of {gone} is higher"
-            else:
-                return  # the time has passed, or the incumbents no longer serve anything
-            self._note(name, "undrained", f"{name}: failback to {self._me}, because {why}")
+            reason = self._end_reason(name, before.incumbents, state.penalty)
+            if reason is not None:
+                self._note(name, "undrained", f"{name}: failback to {self._me}, because {reason}")
+
+    def _end_reason(self, name: str, incumbents: frozenset[str], own_penalty: int) -> str | None:
+        """Return why this node no longer waits for the incumbents, if their health is the cause."""
+        penalty = self._cluster_view.penalty
+        fit = incumbents & self._cluster_view.fit(name)
+        if own_penalty < SETTING_PENALTY:
+            fit = frozenset(id for id in fit if penalty(id, name) < SETTING_PENALTY)
+        names = ", ".join(sorted(fit or incumbents))
+        if not fit:
+            return f"{names} can no longer serve"
+        if all(penalty(id, name) > own_penalty for id in fit):
+            return f"the penalty of {names} is higher"
+        return None  # the time has passed, or the incumbents no longer serve anything
 
     def _note(self, system: str, kind: str, text: str) -> None:
         _log.info("{text}", text=text)

@@ -1,4 +1,9 @@
-"""Keeps a node out of the fenced systems that its watchdog device cannot protect."""
+"""Keeps a node out of the fenced systems that its watchdog device cannot protect.
+
+In a *fenced* system, the watchdog device resets the host if a release is late. The guard reports
+two kinds of findings per system. A *problem* excludes this node and raises an alarm. A *shortfall*
+means that the reset may come too late for the lease, and only raises an alarm.
+"""
 
 from __future__ import annotations
 
@@ -76,14 +81,15 @@ class FenceSupervisor:
         self._shortfalls = shortfalls
 
     def _is_claimed(self, point: Point) -> bool:
-        return point[1] in self._reconciler.claims().get(point[0], ())
+        system, datum = point
+        return datum in self._reconciler.claims().get(system, ())
 
     def _watch(self, claimed: frozenset[Point]) -> None:
         """Tell the guard of the leftovers that end without it, such as those of removed systems."""
         guard = self._guard
         assert guard is not None
-        left = claimed.intersection(guard.fencing.leftovers if guard.fencing else ())
-        if ended := [point for point in sorted(left) if not self._is_claimed(point)]:
+        remaining = claimed.intersection(guard.fencing.leftovers if guard.fencing else ())
+        if ended := [point for point in sorted(remaining) if not self._is_claimed(point)]:
             guard.disarm(ended)
-        if left:
-            self._timers.start(POLL, self._watch, left)
+        if remaining:
+            self._timers.start(POLL, self._watch, remaining)

@@ -3,6 +3,10 @@
 Such a peer has no deadline and no watchdog, so neither a verdict nor the time that has passed shows
 that it has stopped. Its last known claim therefore counts until it drops it, leaves, is removed or
 is confirmed down. docs/internals/leases.md has the limits.
+
+A *slot* is a resource together with the system and data point that have it. A *former holder* is a
+peer that could hold a slot without a lease before a change. The reconciler registers
+`FormerHolders.obstacle` with the cluster view, so that the new data point waits for those slots.
 """
 
 from __future__ import annotations
@@ -91,7 +95,7 @@ class FormerHolders:
 
     def resume(self, memory: FormerHoldersMemory) -> None:
         """Continue the previous run's waits."""
-        self._holders = {id: one for id, one in memory.holders.items() if id in self._roster}
+        self._holders = {id: holder for id, holder in memory.holders.items() if id in self._roster}
         self._index()
 
     def switch(self, config: Config) -> None:
@@ -106,31 +110,41 @@ class FormerHolders:
         self._holders = {}
         for id in self._roster.others:
             holder = former.get(id, FormerHolder())
-            member = self._roster[id]
             added = {
-                one
-                for name, some in ended.items()
+                slot
+                for name, ended_slots in ended.items()
                 if id in before.servers_of(name)
-                for one in some
-                if one.resource not in exclusive
+                for slot in ended_slots
+                if slot.resource not in exclusive
             }
-            holder.possible |= added
-            holder.since = self._following_since(id)
-            if not (self._roster.present(id) or self._follows(id)):
-                # It was down before this change, which was then forced or does not concern it.
-                holder.possible = {one for one in holder.possible if one.resource in exclusive}
-            elif self._tracker.reachable.get(id):
-                holder.claimed |= added  # until its claims, which may be unknown, say otherwise
-            elif member.claims is not None:
-                # If this node is catching up, the peer may have held a lease for a long time.
-                unleased = (Phase.RELEASING, Phase.UNSURE) if self._follows(id) else tuple(Phase)
-                holder.claimed |= {one for one in added if _phase(member.claims, one) in unleased}
-            holder.claimed &= holder.possible
+            self._add_slots(id, holder, added, exclusive)
             if holder.possible:
                 self._holders[id] = holder
                 self._update(id)
         self._index()
         self._store()
+
+    def _add_slots(
+        self, id: str, holder: FormerHolder, added: set[ResourceSlot], exclusive: set[str]
+    ) -> None:
+        """Record which slots a peer may hold without a lease after a change.
+
+        :param added: the slots of its systems that the change has removed or made exclusive.
+        :param exclusive: the resources that were exclusive before the change.
+        """
+        claims = self._roster[id].claims
+        holder.possible |= added
+        holder.since = self._following_since(id)
+        if not (self._roster.present(id) or self._follows(id)):
+            # It was down before this change, which was then forced or does not concern it.
+            holder.possible = {slot for slot in holder.possible if slot.resource in exclusive}
+        elif self._tracker.reachable.get(id):
+            holder.claimed |= added  # until its claims, which may be unknown, say otherwise
+        elif claims is not None:
+            # If this node is catching up, the peer may have held a lease for a long time.
+            unleased = (Phase.RELEASING, Phase.UNSURE) if self._follows(id) else tuple(Phase)
+            holder.claimed |= {slot for slot in added if _phase(claims, slot) in unleased}
+        holder.claimed &= holder.possible
 
     def member_changed(self, change: Change) -> list[Point]:
         """Handle a change of a member; return the data points that may no longer be blocked."""
@@ -139,29 +153,45 @@ class FormerHolders:
         if not self._holders:
             return []
         awaited = self._holders if self._waits else {}
-        before = {id: holder.claimed for id, holder in awaited.items()}
+        claimed_before = {peer: holder.claimed for peer, holder in awaited.items()}
         if id in self._holders:
             self._update(id)
         self._follow_leases()
-        dropped = set[ResourceSlot]().union(*(before[one] - self._claimed(one) for one in before))
         if change.state_before.present and not change.state.present:
-            waits = self._waits.items()
-            claimed = self._claimed(id)
-            for system in sorted({one[0] for one, some in waits if some & claimed}):
-                _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
-        freed = [point for point, some in self._waits.items() if some & dropped] if dropped else []
+            self._warn_of_absence(id)
+        freed = self._freed_since(claimed_before)
         if not self._holders:
             self._waits = {}
         if self._journal.unleased or not change.state.present:
             self._store()
         return freed
 
+    def _warn_of_absence(self, id: str) -> None:
+        """Log each system that remains blocked by a peer that is no longer present."""
+        claimed = self._claimed(id)
+        blocked = {system for (system, _), formers in self._waits.items() if formers & claimed}
+        for system in sorted(blocked):
+            _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
+
+    def _freed_since(self, claimed_before: Mapping[str, set[ResourceSlot]]) -> list[Point]:
+        """Return the data points that waited for a slot that a peer no longer claims."""
+        dropped: set[ResourceSlot] = set()
+        for id, claimed in claimed_before.items():
+            dropped |= claimed - self._claimed(id)
+        if not dropped:
+            return []
+        return [point for point, formers in self._waits.items() if formers & dropped]
+
     def _note_activity(self, id: str, record: Record | None) -> None:
+        """Record since when a peer has been active with its present configuration."""
         if record is None or record.status != Status.ACTIVE or _unchecked_systems(record):
             self._activities.pop(id, None)
             return
-        known = self._activities.get(id)
-        if known is None or (known.boot, known.digest) != (record.boot, record.config_digest):
+        activity = self._activities.get(id)
+        if activity is None or (activity.boot, activity.digest) != (
+            record.boot,
+            record.config_digest,
+        ):
             now = self._clock.seconds()
             self._activities[id] = _Activity(record.boot, record.config_digest, now)
 
@@ -176,22 +206,26 @@ class FormerHolders:
     def _follow_leases(self) -> None:
         """End the wait for failed peers where the voters have let a present one acquire."""
         failed = self._holders.keys() & self._roster.absent
-        peers = (id for id in self._roster.others if id not in self._holders) if failed else ()
+        if not failed:
+            return
+        peers = (id for id in self._roster.others if id not in self._holders)
         for id in filter(self._roster.present, filter(self._follows, peers)):
             claims = self._roster[id].claims or {}
             for (system, datum), formers in self._waits.items():
                 if claims.get(system, {}).get(datum) is Phase.HELD:
-                    for one in failed:
-                        self._holders[one].claimed = self._holders[one].claimed - formers
+                    for failed_id in failed:
+                        self._holders[failed_id].claimed = (
+                            self._holders[failed_id].claimed - formers
+                        )
 
     def _store(self) -> None:
         """Record the blocking claims of peers that have failed, until they are dropped."""
         failed = self._roster.absent.union(id for id, *_ in self._journal.unleased)
         blocking = set[ResourceSlot]().union(*self._waits.values())
         self._journal.remember_unleased(
-            (id, *one)
+            (id, *slot)
             for id in failed & self._holders.keys()
-            for one in self._holders[id].claimed & blocking
+            for slot in self._holders[id].claimed & blocking
         )
 
     def concerns(self, system: str) -> bool:
@@ -210,36 +244,41 @@ class FormerHolders:
         if (formers := self._waits.get((system, datum))) is None:
             return {}
         claimed = {id: holder.claimed & formers for id, holder in self._holders.items()}
-        return {id: min(some) for id, some in claimed.items() if some}
+        return {id: min(blocking) for id, blocking in claimed.items() if blocking}
 
     def blocked(self) -> dict[str, tuple[str, ...]]:
         """Return the data points that wait for any peer, by system."""
         points = [point for point in self._waits if self.awaited(*point)]
         return {system: tuple(data) for system, data in by_system(sorted(points)).items()}
 
-    def _describe(self, id: str, what: str) -> str:
+    def _describe(self, id: str, subject: str) -> str:
         if self._roster.present(id):
-            return f"{id} must first release {what}"
+            return f"{id} must first release {subject}"
         return (
-            f"{id} is down and may still serve {what} without a lease; start flip there, or run"
+            f"{id} is down and may still serve {subject} without a lease; start flip there, or run"
             f" 'flip confirm-down {id}' if its host is off"
         )
 
     def _follows(self, id: str) -> bool:
+        """Return whether a peer is known to run this node's configuration."""
         record = self._roster[id].record
         return record is not None and record.config_digest == self._config.digest
 
     def _update(self, id: str) -> None:
+        """Derive from a holder's record what it still claims; forget it once it is done."""
         holder = self._holders[id]
         claims = self._roster[id].claims
         if id in self._roster.left or id in self._roster.confirmed:
             holder.claimed = set()
             del self._holders[id]
         elif claims is not None and not self._follows(id):
-            holder.claimed = {one for one in holder.possible if _phase(claims, one) is not None}
+            holder.claimed = {
+                former for former in holder.possible if _phase(claims, former) is not None
+            }
             holder.since = None
             self._examined.pop(id, None)
         elif claims is not None:
+            # A claim in one of these phases shows that the resource was released in between.
             renewed = (None, Phase.TAKING, *self._renewed_phases(id, holder))
             due = self._due(id, claims, renewed)
             released = {slot for slot in due if _phase(claims, slot) in renewed}
@@ -266,46 +305,54 @@ class FormerHolders:
         Gossip may skip the records between the release of a data point and its next acquisition.
         The record from before those releases is current only for a moment, so it is not one that
         reaches this node after it has lost contact with the peer.
+
+        This also updates the holder's `since` and `witnessed`.
         """
         record = self._roster[id].record
         unchecked = _unchecked_systems(record)
-        unknown = bool(unchecked) and any(slot.system in unchecked for slot in holder.claimed)
+        health_unknown = bool(unchecked) and any(
+            slot.system in unchecked for slot in holder.claimed
+        )
         answered = self._tracker.last_direct_ack.get(id, -math.inf)
         renewed = holder.since is not None and answered > holder.since + REACTION
         if record is not None and self._tracker.reachable.get(id):
             holder.witnessed = record.stamp
         elif record is not None:
             renewed = renewed or record.stamp != holder.witnessed
-        if record is None or record.status != Status.ACTIVE or unknown:
+        if record is None or record.status != Status.ACTIVE or health_unknown:
             holder.since = None
         elif holder.since is None:
             holder.since = self._clock.seconds()
         return (Phase.HELD,) if renewed else ()
 
     def _index(self) -> None:
+        """Rebuild `_slots` and `_waits` from the holders and the configuration."""
         formers: dict[str, set[ResourceSlot]] = {}
         self._slots = {}
         self._examined = {}
         possible = (holder.possible for holder in self._holders.values())
         for slot in set[ResourceSlot]().union(*possible):
             formers.setdefault(slot.resource, set()).add(slot)
-            self._slots.setdefault(slot[1:], set()).add(slot)
+            self._slots.setdefault((slot.system, slot.datum), set()).add(slot)
         self._waits = {}
-        for one in sorted(exclusive_slots(self._config.systems)) if formers else ():
-            if one.resource in formers:
-                self._waits.setdefault(one[1:], set()).update(formers[one.resource])
+        if not formers:
+            return
+        for slot in sorted(exclusive_slots(self._config.systems)):
+            if slot.resource in formers:
+                point = slot.system, slot.datum
+                self._waits.setdefault(point, set()).update(formers[slot.resource])
 
 
 def _ended(before: Config, after: Config) -> dict[str, set[ResourceSlot]]:
     """Return the slots without a lease that a change removes or makes exclusive, by system."""
-    found = {}
+    ended_by_system = {}
     for name, system in before.systems.items():
-        now = after.systems.get(name)
-        if not system.exclusive and system != now:
-            kept = () if now is None or now.exclusive else slots(now)
+        successor = after.systems.get(name)
+        if not system.exclusive and system != successor:
+            kept = () if successor is None or successor.exclusive else slots(successor)
             if ended := set(slots(system)).difference(kept):
-                found[name] = ended
-    return found
+                ended_by_system[name] = ended
+    return ended_by_system
 
 
 def _unchecked_systems(record: Record | None) -> set[str]:
@@ -315,7 +362,8 @@ def _unchecked_systems(record: Record | None) -> set[str]:
 
 
 def _exclusive(config: Config) -> set[str]:
-    return {one.resource for one in exclusive_slots(config.systems)}
+    """Return the resources of the exclusive systems."""
+    return {slot.resource for slot in exclusive_slots(config.systems)}
 
 
 def _phase(claims: Mapping[str, Mapping[str, Phase]], slot: ResourceSlot) -> Phase | None:

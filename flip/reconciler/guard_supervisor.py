@@ -1,4 +1,8 @@
-"""Starts and stops a node's guard, and yields the guarded systems while it is not running."""
+"""Starts and stops a node's guard, and yields the guarded systems while it is not running.
+
+The *guard*, or lease watchdog, is the process that runs the hooks of exclusive systems, and
+releases their resources when the daemon cannot. Without it, this node is ineligible for them.
+"""
 
 from __future__ import annotations
 
@@ -39,13 +43,14 @@ class GuardSupervisor:
             await self._guard.stop()
 
     def _failed(self, reason: str | None) -> None:
+        """Raise the alarm, or end it if there is no reason."""
         message = reason and f"lease watchdog: {reason}; no alive hook starts until it runs"
         self._alarm(AlarmCode.GUARD_UNAVAILABLE, message)
 
     def _absence_changed(self, absent: bool) -> None:
         config = self._config.current
         systems = (config.systems[name] for name in config.me.systems)
-        guarded = [one.name for one in systems if one.guarded]
+        guarded = [system.name for system in systems if system.guarded]
         self._absent = absent
         self._eligibility.remove(ExclusionCause.UNGUARDED)
         if absent and guarded:
@@ -59,7 +64,7 @@ def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> di
         system = config.systems[name]
         guard = kernel if system.provider is not None and kernel is not None else process
         if system.guarded and guard is not None and process is not None and guard is kernel:
-            guard = ServiceGuard(process, guard)
+            guard = ServiceGuard(process, guard)  # VIPs with a service or a fence need both
         if system.exclusive and guard is not None:
             guards[name] = guard
     return guards

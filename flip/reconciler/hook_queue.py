@@ -1,4 +1,9 @@
-"""Scheduling for the reconciler: passes, pending decisions, pending hooks and claim updates."""
+"""Scheduling for the reconciler: passes, pending decisions, pending hooks and claim updates.
+
+A *pass* is one run of the reconciler over the data points that events have marked. Each class here
+limits or defers one kind of work, so that thousands of data points do not keep the node from
+answering probes.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +27,15 @@ TIME_SLICE = 0.02  # seconds of starting hooks before yielding to the event loop
 STUCK = 5.0  # seconds, beyond twice its timeout, after which a hook is considered unkillable
 
 
-PAUSE = 0.05  # seconds
+PAUSE = 0.05  # minimum seconds for which claim updates are batched
 PASSES = 4  # pauses between passes for which a node that is backing off batches its releases
+# The changes of a claim that may be batched, each as the phase before and after.
 ACQUIRED = {(Phase.TAKING, Phase.HELD)}
 CLEANED_UP = {(Phase.UNSURE, Phase.RELEASING), (Phase.UNSURE, None), (Phase.RELEASING, None)}
 
 
-FEWEST, MOST = 50, 100  # bounds on the number of data points in flight
+FEWEST = 50  # lower bound of the limit on the data points in flight in a handover
+MOST = 100  # its upper bound
 ROUNDS = 20  # target number of batches for a whole system, within those bounds
 PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data point
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
@@ -53,10 +60,10 @@ class Handover:
         self._scheduler = scheduler
         self._taken = taken
         self._waiting: dict[str, float] = {}  # release times, oldest first
-        self._overdue: set[str] = set()
-        self._slow_until = -math.inf
+        self._overdue: set[str] = set()  # not acquired in time, and no longer awaited
+        self._slow_until = -math.inf  # until then, next owners get `SLOW` instead of `PATIENCE`
         self._timers = Timers(clock)
-        self._until = math.inf
+        self._until = math.inf  # from then on, no new wait begins
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -96,13 +103,16 @@ class Handover:
         self._timers.stop()
 
     def _expire(self) -> None:
+        """Stop waiting for the next owners whose time is up."""
         now = self._clock.seconds()
         patience = SLOW if now < min(self._slow_until, self._until) else PATIENCE
-        for datum in [one for one, since in self._waiting.items() if since + patience <= now]:
+        expired = [datum for datum, since in self._waiting.items() if since + patience <= now]
+        for datum in expired:
             del self._waiting[datum]
             self._overdue.add(datum)
         if self._waiting:
-            left = next(iter(self._waiting.values())) + patience - now
+            oldest = next(iter(self._waiting.values()))
+            left = oldest + patience - now
             self._timers.start(min(left, PATIENCE), self._expire)
         self._scheduler.ask()
 
@@ -140,6 +150,7 @@ class ResultBacklog:
         self._shorten(0)
 
     def _shorten(self, length: int) -> None:
+        """Record the oldest batches until only `length` remain."""
         while len(self._waiting) > length:
             self._scheduler.ask()
             with self._transaction():
@@ -169,17 +180,19 @@ class ClaimBatcher:
             return True
         backoff = self._scheduler.pause()
         batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
-        if not self._timers.pending(self._scheduler.ask):
+        is_batching = self._timers.pending(self._scheduler.ask)
+        if not is_batching:
             if claims == published:
                 return True
             self._timers.start(max(PAUSE, PASSES * backoff), self._scheduler.ask)
-            if self._withheld or not backoff:
+            if self._withheld or not backoff:  # the update has waited, or is the first of a burst
                 self._withheld = False
                 return True
+        # The update waits only if every change in it may be batched.
         self._withheld = published.keys() == claims.keys() and all(
-            name in crowded and (published[name].get(one), now.get(one)) in batched
-            for name, now in claims.items()
-            for one in differing(published[name], now)
+            name in crowded and (published[name].get(datum), phases.get(datum)) in batched
+            for name, phases in claims.items()
+            for datum in differing(published[name], phases)
         )
         return not self._withheld
 
@@ -304,8 +317,9 @@ class HookQueue:
         self._stuck_after = stuck_after
         self._timers = Timers(clock)
         self._taken: set[int] = set()  # the slots in use
-        self._count = self._running = 0
-        self._heap: list[tuple[HookPriority, int, str]] = []
+        self._count = 0  # numbers the heap entries and the slots
+        self._running = 0
+        self._heap: list[tuple[HookPriority, int, str]] = []  # priority, number, data point
         self._queued: dict[str, HookPriority] = {}
 
     @property
@@ -340,14 +354,15 @@ class HookQueue:
         :param gathered: the caller's batch of hooks to start together; it counts towards the limit.
         :param downs: a stricter concurrency limit for releases.
         """
-        since = self._clock.seconds()
-        most = self._concurrency()
-        limits = {HookPriority.LAPSED: math.inf, HookPriority.ALIVE: most}
-        releases = min(most, downs)
+        began = self._clock.seconds()
+        limit = self._concurrency()
+        limits = {HookPriority.LAPSED: math.inf, HookPriority.ALIVE: limit}
+        release_limit = min(limit, downs)
         while self._heap:
-            if self._running + len(gathered) >= limits.get(self._heap[0][0], releases):
+            next_urgency, _, _ = self._heap[0]
+            if self._running + len(gathered) >= limits.get(next_urgency, release_limit):
                 return
-            if self._clock.seconds() - since > TIME_SLICE:
+            if self._clock.seconds() - began > TIME_SLICE:
                 self._scheduler.hurry()
                 return
             urgency, _, datum = heapq.heappop(self._heap)

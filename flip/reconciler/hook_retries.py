@@ -1,4 +1,8 @@
-"""Carries failing hooks and their backoff across a graceful restart."""
+"""Carries failing hooks and their backoff across a graceful restart.
+
+The state database records a claim, but not its failures. Without this memory, a restart would retry
+each failing hook at once and count its failures from zero (L3).
+"""
 
 from __future__ import annotations
 
@@ -53,23 +57,25 @@ class HookRetries:
         owned: dict[tuple[str, str], list[str]] = {}
         for (name, member), datum in self._reconciler.ownership.held.items():
             owned.setdefault((name, datum), []).append(member)
-        retries = (
-            Retry(
-                name,
-                datum,
-                one.phase,
-                one.failures,
-                one.error,
-                one.retry.getTime() if one.retry is not None and one.retry.active() else None,
-                one.took,
-                max(0.0, one.failing_since),
-                one.flags(),
-                tuple(owned.get((name, datum), ())),
-            )
-            for name, system in self._reconciler.systems.items()
-            for datum, one in system.holdings.items()
-            if one.phase is not None and one.error is not None
-        )
+        retries = []
+        for name, system in self._reconciler.systems.items():
+            for datum, holding in system.holdings.items():
+                if holding.phase is None or holding.error is None:
+                    continue
+                timer = holding.retry
+                retry = Retry(
+                    system=name,
+                    datum=datum,
+                    phase=holding.phase,
+                    failures=holding.failures,
+                    error=holding.error,
+                    due=timer.getTime() if timer is not None and timer.active() else None,
+                    took=holding.took,
+                    failing_since=max(0.0, holding.failing_since),
+                    flags=holding.flags(),
+                    owned=tuple(owned.get((name, datum), ())),
+                )
+                retries.append(retry)
         return RetriesMemory(tuple(retries))
 
     def resume(self, memory: RetriesMemory) -> None:

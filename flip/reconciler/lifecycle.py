@@ -2,6 +2,9 @@
 
 A state records when each stage began. Deadlines follow from the present `Timing`, so a changed
 setting applies to a running timer, and a restart does not extend one.
+
+A node may acquire and release resources only in the stage `ACTIVE`. `flip.reconciler.readiness`
+supplies the inputs, runs the timer and applies the result.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ class NodeStage(enum.Enum):
     STARTING = "starting"
     NO_QUORUM = "no quorum"
     ISOLATED = "isolated"  # without quorum for too long
-    SYNCING = "syncing"
+    SYNCING = "syncing"  # has quorum, and waits for the state of its peers
     OPENING = "opening"  # ready, and waiting for `delay` or for the end of an announced restart
     ACTIVE = "active"
 
@@ -71,7 +74,13 @@ class NodeState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Timing(msgspec.Struct, frozen=True):
-    """The settings in force; see `flip.reconciler.readiness.Readiness`."""
+    """The active settings.
+
+    :ivar delay: seconds between becoming ready and acting.
+    :ivar timeout: seconds without quorum after which the node is isolated.
+    :ivar patience: seconds that a node with quorum may take to become ready.
+    :ivar large: whether the cluster is large, so that `patience` may be extended.
+    """
 
     delay: float
     timeout: float
@@ -124,11 +133,8 @@ def step(state: NodeState, input: Input, now: float) -> NodeState:
             return _begin(state, NodeStage.SYNCING, now)
         case NodeEvent.READY if state.stage not in _READY:
             return replace(_begin(state, NodeStage.OPENING, now), progress=SyncProgress.GOOD)
-        case NodeEvent.SUSPENDED | NodeEvent.UNSUSPENDED if state.suspended != (
-            input is NodeEvent.SUSPENDED
-        ):
-            state = replace(state, suspended=not state.suspended)
-            return _begin(state, NodeStage.OPENING, now) if state.stage in _READY else state
+        case NodeEvent.SUSPENDED | NodeEvent.UNSUSPENDED:
+            return _set_suspended(state, now, suspended=input is NodeEvent.SUSPENDED)
         case NodeEvent.RESTARTED:
             # The next run has to find its quorum again, but gains no time to do so.
             state = replace(state, suspended=False, departure=Departure.NONE)
@@ -145,6 +151,14 @@ def _begin(state: NodeState, stage: NodeStage, now: float) -> NodeState:
     return replace(state, stage=stage, since=now, waited=now, periods=1)
 
 
+def _set_suspended(state: NodeState, now: float, *, suspended: bool) -> NodeState:
+    """Announce or withdraw a restart; either returns a ready node to `OPENING`."""
+    if state.suspended == suspended:
+        return state
+    state = replace(state, suspended=suspended)
+    return _begin(state, NodeStage.OPENING, now) if state.stage in _READY else state
+
+
 def _stage_ends(state: NodeState, timing: Timing) -> float:
     if state.stage is NodeStage.NO_QUORUM:
         return state.since + timing.timeout
@@ -154,6 +168,7 @@ def _stage_ends(state: NodeState, timing: Timing) -> float:
 
 
 def _sync_deadline(state: NodeState, timing: Timing) -> float:
+    """Return when the present period of waiting for readiness ends; it may be infinite."""
     if state.stage is NodeStage.SYNCING and state.progress is not SyncProgress.OVERDUE:
         return state.waited + timing.patience
     # Without quorum, the peers' failure votes decide. A new node is the exception, because peers
@@ -169,6 +184,8 @@ def _after_tick(state: NodeState, tick: NodeTick, now: float) -> NodeState:
         state = replace(state, stage=stage)
     if now < _sync_deadline(state, tick.timing):
         return state
+    # This node has not become ready in time. In a large cluster, it gets more time if no peer could
+    # replace it, and a limited number of further periods if it is new or slow.
     if tick.timing.large and not tick.replaceable:
         return replace(state, waited=now, periods=1)
     exempt = state.progress is SyncProgress.NEW or tick.slow

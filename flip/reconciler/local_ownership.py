@@ -41,7 +41,7 @@ class LocalOwnership:
 
     def lost(self, system: str, datum: str, members: Sequence[str]) -> None:
         """Record that a data point is not held; members that moved to another one stay."""
-        members = [one for one in members if self.held.get((system, one), datum) == datum]
-        for member in members:
+        lost = [member for member in members if self.held.get((system, member), datum) == datum]
+        for member in lost:
             self.held.pop((system, member), None)
-        call_each(self._observers, system, members)
+        call_each(self._observers, system, lost)

@@ -1,4 +1,8 @@
-"""The part of the membership service that the reconciler depends on."""
+"""The part of the membership service that the reconciler depends on.
+
+The reconciler reads the roster and the quorum state through these protocols, and publishes its
+claims and eligibility by amending `own`, this node's gossiped record.
+"""
 
 from __future__ import annotations
 

@@ -70,9 +70,9 @@ class MismatchWatch:
         """Apply a new configuration."""
         if config.digest != self._config.digest:
             self._ranks.apply(Activated(self._clock.seconds()))
-            known = {name: system.data for name, system in self._config.systems.items()}
+            data_before = {name: system.data for name, system in self._config.systems.items()}
             self._added = {
-                name: set(system.data).difference(known.get(name, ()))
+                name: set(system.data).difference(data_before.get(name, ()))
                 for name, system in config.systems.items()
             }
         self._config = config
@@ -114,6 +114,7 @@ class MismatchWatch:
             self._persisted()
 
     def _begin_rollout(self) -> None:
+        """Start the timers of a rollout, and note the systems in which this node has claims."""
         self._holders = {(held.system, self._config.id) for held in self._journal.held()}
         self._timers.start(ROLLOUT, self._elapse, MismatchEvent.ROLLOUT_ENDED)
         self._timers.start(VACANCY, self._elapse, MismatchEvent.VACANCY_ENDED)

@@ -129,13 +129,15 @@ class NewestConfig:
 
     def can_get_lease(self, system: str) -> bool:
         """Return False if too many voters ignore this node's lease, which is longer (E9)."""
-        own = self._config.systems[system]
+        own_system = self._config.systems[system]
         newer = self.system(system)
-        if newer is None or own.lease <= newer.lease:
+        if newer is None or own_system.lease <= newer.lease:
             return True
         differing = self._ranks.differing()
-        granting = [id for id in own.voters if self._roster.present(id) and id not in differing]
-        return len(granting) >= majority(len(own.voters))
+        granting = [
+            id for id in own_system.voters if self._roster.present(id) and id not in differing
+        ]
+        return len(granting) >= majority(len(own_system.voters))
 
     def misses_end_of_fence(self) -> bool:
         """Return whether a later revision may have lifted a fence that this node still has.
@@ -161,8 +163,8 @@ class NewestConfig:
         """Return `Record.comparisons`; it is limited, so that the record still fits a datagram."""
         if self.received is None:
             return b""
-        most = min(self._config.max_packet // PACKET_SHARE, MOST_ANNOUNCED)
-        announced = sorted(filter(self.can_get_lease, self.unchanged))[:most]
+        limit = min(self._config.max_packet // PACKET_SHARE, MOST_ANNOUNCED)
+        announced = sorted(filter(self.can_get_lease, self.unchanged))[:limit]
         return encode_comparisons({name: self.unchanged[name].fingerprint for name in announced})
 
     def hindrance(self) -> str:
@@ -185,6 +187,7 @@ class NewestConfig:
         return bool(self._roster[id].features & CONFIG_SUMMARIES)
 
     def _compare(self) -> None:
+        """Derive `unchanged`, `_data` and `_extended` from the latest summary."""
         self.unchanged = {}
         self._data = {}
         self._extended = []
@@ -192,8 +195,8 @@ class NewestConfig:
             return
         for name, newer in self._received.summary.systems.items():
             self._data[name] = frozenset(newer.data)
-            own = self._config.systems.get(name)
-            if own is None or not self._data[name].issubset(own.data):
+            own_system = self._config.systems.get(name)
+            if own_system is None or not self._data[name].issubset(own_system.data):
                 self._extended.append(name)
             if self._unknown_servers(newer):
                 continue  # a server whose claims cannot arrive here may hold anything (R2)

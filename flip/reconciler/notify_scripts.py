@@ -2,6 +2,10 @@
 
 Unlike state hooks, these scripts get every transition once, and only an operator retries them. The
 reconciler never waits for them.
+
+`NotifyScriptRunner` follows the resources that this node holds and its eligibility. A system's
+transitions run in order, in one *lane* of a `ProgramQueue`. A member or service has *departed* from
+a system if a configuration change has removed it or given it to a *successor* system.
 """
 
 from __future__ import annotations
@@ -101,23 +105,24 @@ def transitions(before: Role, held: bool, state: EligibilityState) -> tuple[Role
 
 def scripts_of(config: Config, system: str, hooks: Mapping[str, Hook]) -> Scripts:
     """Return the scripts that this node runs for each role, with their complete arguments."""
-    found: dict[Role, list[Hook]] = {}
-    for at, entry in enumerate(config.systems[system].keepalived_notify):
-        kind, default = ("GROUP", 0) if entry.group else ("INSTANCE", DEFAULT_PRIORITY)
+    scripts: dict[Role, list[Hook]] = {}
+    for index, entry in enumerate(config.systems[system].keepalived_notify):
+        kind = "GROUP" if entry.group else "INSTANCE"
+        default = 0 if entry.group else DEFAULT_PRIORITY
         priority = entry.priority.get(config.id, default)
         for role in Role:
             for setting, appended in (
                 (f"notify_{role.lower()}", ()),
                 ("notify", (kind, entry.name, role.value, str(priority))),
             ):
-                if (hook := hooks.get(hook_key(at, setting))) is not None:
+                if (hook := hooks.get(hook_key(index, setting))) is not None:
                     arguments = (*(hook.arguments or ()), *appended)
-                    found.setdefault(role, []).append(hook._replace(arguments=arguments))
-    return found
+                    scripts.setdefault(role, []).append(hook._replace(arguments=arguments))
+    return scripts
 
 
 def _are_runnable(scripts: Scripts) -> bool:
-    return all(script.runnable for each in scripts.values() for script in each)
+    return all(script.runnable for role_scripts in scripts.values() for script in role_scripts)
 
 
 def _services(scripts: Scripts) -> frozenset[str]:
@@ -136,10 +141,10 @@ def _removed_system(failure: ProgramFailure) -> _System:
 
 
 def _failed_job(failure: ProgramFailure) -> _Job:
+    """Rebuild the job of a transition that failed in a previous run."""
     name, state, error, affects, _ = failure
-    return Job(
-        name, name, name, state, _Transition(Role(state), [], frozenset(affects)), error=error
-    )
+    transition = _Transition(Role(state), [], frozenset(affects))
+    return Job(name, name, name, state, transition, error=error)
 
 
 class NotifyScriptRunner:
@@ -182,7 +187,7 @@ class NotifyScriptRunner:
     @property
     def reported(self) -> dict[str, str]:
         """The role in each system, as far as the scripts have been told it successfully."""
-        roles = {name: one.reported.value for name, one in self._systems.items()}
+        roles = {name: system.reported.value for name, system in self._systems.items()}
         return {name: role for name, role in roles.items() if name not in self._queue.failed}
 
     def start(
@@ -198,16 +203,16 @@ class NotifyScriptRunner:
         :param journal: keeps the failed transitions from one run to the next.
         """
         failures = journal.failures(RULES.alarm) if journal is not None else ()
-        for one in failures:
-            if one.subject not in hooks:
-                self._systems[one.subject] = _removed_system(one)
+        for failure in failures:
+            if failure.subject not in hooks:
+                self._systems[failure.subject] = _removed_system(failure)
         self.switch(config, hooks)
         for name, system in self._systems.items():
             if reported.get(name) in Role.__members__:
                 system.role = system.reported = Role(reported[name])
         if journal is not None:
-            known = self._systems.keys() - reported.keys()
-            failed = (_failed_job(one) for one in failures if one.subject in known)
+            unreported = self._systems.keys() - reported.keys()
+            failed = (_failed_job(failure) for failure in failures if failure.subject in unreported)
             self._queue.resume([*filter(self._owed, failed)], partial(self._save, journal))
 
     def switch(self, config: Config, hooks: Hooks) -> None:
@@ -215,7 +220,7 @@ class NotifyScriptRunner:
         for name, system in self._systems.items():
             system.removed = name not in hooks
         listed = {}
-        found = []
+        now_runnable = []
         for name in hooks:
             scripts = scripts_of(config, name, hooks[name])
             if not scripts:
@@ -227,11 +232,12 @@ class NotifyScriptRunner:
             system = self._systems.setdefault(name, _System(scripts, role, role))
             listed[name] = members_of(config.systems[name]) | _services(scripts)
             if _are_runnable(scripts) and not _are_runnable(system.scripts):
-                found.append(name)
-            system.scripts, system.affects = scripts, system.affects | listed[name]
+                now_runnable.append(name)
+            system.scripts = scripts
+            system.affects |= listed[name]
         self._listing = ResourceListing(listed)
         self._queue.clear(job.topic for job in self._queue.failed.values() if not self._owed(job))
-        for name in found:  # a script that was missing has never been told the role
+        for name in now_runnable:  # a script that was missing has never been told the role
             self.retry(name)
         self._wake()
 
@@ -262,7 +268,8 @@ class NotifyScriptRunner:
         for name, system in self._in_order():
             if not system.finished and (not system.removed or system.role is not Role.FAULT):
                 self._enqueue(name, Role.FAULT if system.removed else Role.STOP)
-        for job in {job.topic: job for job in self._queue.running + self._queue.waiting}.values():
+        last_jobs = {job.topic: job for job in self._queue.running + self._queue.waiting}
+        for job in last_jobs.values():
             job.final = True
         await self._queue.drain(limit)
         self.abort()
@@ -278,7 +285,8 @@ class NotifyScriptRunner:
 
     def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
         """Return a system's next transition, and a call for each of its scripts."""
-        name, (role, scripts, _) = ready[0].subject, ready[0].item
+        name = ready[0].subject
+        role, scripts, _ = ready[0].item
         if skipped := self._queue.take_dropped(name):
             _log.warn(
                 "{system}: the notify scripts are too slow; skipped {transitions}",
@@ -296,7 +304,8 @@ class NotifyScriptRunner:
     def ended(self, jobs: Sequence[_Job]) -> None:
         """Record the reported role, and repeat a successor's if the scripts contradicted it."""
         (job,) = jobs
-        name, (role, scripts, affects) = job.subject, job.item
+        name = job.subject
+        role, scripts, affects = job.item
         if name in self._systems:
             self._systems[name].reported = role
         if scripts and role is not Role.MASTER and not self._timers.stopped:
@@ -325,7 +334,7 @@ class NotifyScriptRunner:
         """
         former = failed.subject
         affects = failed.item.affects
-        services = {one for one in affects if one.startswith(SERVICE)}
+        services = {affected for affected in affects if affected.startswith(SERVICE)}
         return (
             self._systems[former].removed
             and name in self._listing.successors(former, affects - services)
@@ -342,9 +351,15 @@ class NotifyScriptRunner:
         journal.remember_failures(RULES.alarm, map(self._record, failed))
 
     def _record(self, failed: _Job) -> ProgramFailure:
-        name, (role, _, affects) = failed.subject, failed.item
+        """Return the stored form of a failed transition, with the scripts that it still owes."""
+        name = failed.subject
+        role, _, affects = failed.item
         scripts = {**self._systems[name].scripts, role: self._owed(failed)}
-        programs = tuple((one.value, hook.recorded) for one in scripts for hook in scripts[one])
+        programs = tuple(
+            (script_role.value, hook.recorded)
+            for script_role in scripts
+            for hook in scripts[script_role]
+        )
         return ProgramFailure(name, role.value, str(failed.error), tuple(sorted(affects)), programs)
 
     @property
@@ -352,6 +367,7 @@ class NotifyScriptRunner:
         return self._timers.stopped or self._reconciler.readiness.leaving
 
     def _held(self) -> dict[str, list[str]]:
+        """Return the members that this node holds, by system."""
         held: dict[str, list[str]] = {}
         for name, member in self._reconciler.ownership.held:
             held.setdefault(name, []).append(member)
@@ -360,7 +376,9 @@ class NotifyScriptRunner:
     def _in_order(self) -> list[tuple[str, _System]]:
         """Return the systems, beginning with those from which something has departed."""
         departed = self._listing.departed
-        return sorted(self._systems.items(), key=lambda one: not departed(one[0], one[1].affects))
+        systems = self._systems
+        names = sorted(systems, key=lambda name: not departed(name, systems[name].affects))
+        return [(name, systems[name]) for name in names]
 
     def _member_changed(self, change: Change) -> None:
         if change.member == self._node:  # its record has its eligibility
@@ -371,6 +389,7 @@ class NotifyScriptRunner:
             self._timers.ensure(DELAY, self._update)
 
     def _update(self) -> None:
+        """Queue the transitions that bring each system to its present role."""
         if self._leaving:
             self._stop_released()
             return  # a master that stops does not become a backup first

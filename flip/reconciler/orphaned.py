@@ -146,9 +146,9 @@ class OrphanedResources:
         """Try to release each data point once, and schedule a retry for those that remain."""
         self._running = True
         self._rounds += 1
-        for step in _steps(list(reversed(self._left.values()))):
+        for batch in _steps(list(reversed(self._left.values()))):
             self.hook_began = self._clock.seconds()
-            await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in step])
+            await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in batch])
         self._running = False
         self.hook_began = None
         if self._left:
@@ -163,24 +163,26 @@ class OrphanedResources:
         call = HookCall(
             hook, "down", held.system, held.datum, held.config, self._me, timeout, held.members
         )
-        ended = await release(self._runner, call, self._replacements)
+        result = await release(self._runner, call, self._replacements)
         if point not in self._left:
             return  # force-released in the meantime
-        if isinstance(ended, HookResult):
+        if isinstance(result, HookResult):
             self.drop(point)
             return
-        self.errors[point] = ended.details
+        self.errors[point] = result.details
         if len(self.errors) <= LISTED:
             _log.error(
                 "{system}: cannot release {datum}, left from an older configuration: {error}",
                 system=held.system,
                 datum=held.datum,
-                error=ended.details,
+                error=result.details,
             )
 
 
-def _steps(left: Iterable[Held]) -> Iterator[list[Held]]:
+def _steps(records: Iterable[Held]) -> Iterator[list[Held]]:
     """Yield release batches: one data point for an external hook, many for a built-in provider."""
-    for provided, alike in groupby(left, lambda held: Hook.of_record(held.down).program.provided):
-        while step := list(islice(alike, SHARE if provided else 1)):
-            yield step
+    for provided, alike in groupby(
+        records, lambda held: Hook.of_record(held.down).program.provided
+    ):
+        while batch := list(islice(alike, SHARE if provided else 1)):
+            yield batch

@@ -45,29 +45,27 @@ class Overlap:
 
         :returns: the records that are still configured, by system.
         """
-        known: dict[str, list[Held]] = {name: [] for name in self._systems}
-        left = []
-        for one in held:
-            reconciler = self._systems.get(one.system)
-            if reconciler is not None and one.datum in reconciler.points:
-                known[one.system].append(one)
+        configured: dict[str, list[Held]] = {name: [] for name in self._systems}
+        orphans = []
+        for record in held:
+            reconciler = self._systems.get(record.system)
+            if reconciler is not None and record.datum in reconciler.points:
+                configured[record.system].append(record)
             else:
-                left.append(one)
-        self._orphaned.remember(left)
-        self._remember([*left, *(one for recorded in known.values() for one in recorded)])
-        return known
+                orphans.append(record)
+        self._orphaned.remember(orphans)
+        kept = [record for records in configured.values() for record in records]
+        self._remember([*orphans, *kept])
+        return configured
 
     def _remember(self, recorded: Sequence[Held]) -> None:
         """Make each data point wait for the departed records that have one of its resources."""
         self._examined = False
         self._groups = [held for held in recorded if held.members != (held.datum,)]
-        formers: dict[str, list[Held]] = {}
-        for held in filter(self._has_departed, recorded):
-            for member in held.members:
-                formers.setdefault(resource_of(member), []).append(held)
-            for unit in Hook.of_record(held.down).units:
-                formers.setdefault(unit_resource(unit, held.datum), []).append(held)
-        for name, reconciler in self._systems.items() if formers else ():
+        formers = self._departed_by_resource(recorded)
+        if not formers:
+            return
+        for name, reconciler in self._systems.items():
             for slot in slots(reconciler.system):
                 for held in formers.get(slot.resource, ()):
                     if self._would_undo(held, name, slot.datum):
@@ -75,16 +73,27 @@ class Overlap:
                         self._waiting.add((name, slot.datum), former)
                         reconciler.overlapped.add(slot.datum)
 
+    def _departed_by_resource(self, recorded: Sequence[Held]) -> dict[str, list[Held]]:
+        """Return the records that have departed, by each of their members and units."""
+        formers: dict[str, list[Held]] = {}
+        for held in filter(self._has_departed, recorded):
+            for member in held.members:
+                formers.setdefault(resource_of(member), []).append(held)
+            for unit in Hook.of_record(held.down).units:
+                formers.setdefault(unit_resource(unit, held.datum), []).append(held)
+        return formers
+
     def _has_departed(self, held: Held) -> bool:
         """Return whether a record no longer stands for a configured data point and its members."""
         if (held.system, held.datum) in self._orphaned:
             return True
         reconciler = self._systems[held.system]
-        return (
-            held.datum not in reconciler.points
-            or reconciler.configured(held.datum)[0] != held.members
-            or not set(Hook.of_record(held.down).units) <= set(reconciler.system.units)
-        )
+        if held.datum not in reconciler.points:
+            return True
+        members, _ = reconciler.configured(held.datum)
+        if members != held.members:
+            return True
+        return not set(Hook.of_record(held.down).units) <= set(reconciler.system.units)
 
     def _would_undo(self, held: Held, system: str, datum: str) -> bool:
         """Return whether a record's release could follow, and undo, a data point's acquisition."""
@@ -104,19 +113,22 @@ class Overlap:
             holding.outdated
             for reconciler in self._systems.values()
             for holding in reconciler.holdings.values()
+            if holding.outdated is not None
         )
-        self._remember([*self._orphaned.left(), *(one for one in outdated if one is not None)])
+        self._remember([*self._orphaned.left(), *outdated])
 
     def with_members(self, claims: dict[str, Mapping[str, Phase]]) -> Claims:
         """Add unsure claims on the members of former groups, which a peer may never have known."""
-        self._groups = [one for one in self._groups if self._is_left((one.system, one.datum))]
+        self._groups = [
+            group for group in self._groups if self._is_left((group.system, group.datum))
+        ]
         members: dict[str, dict[str, Phase]] = {}
         for held in self._groups:
             if held.datum in claims.get(held.system, ()):
                 members.setdefault(held.system, {}).update(
                     dict.fromkeys(held.members, Phase.UNSURE)
                 )
-        return claims | {name: {**some, **claims[name]} for name, some in members.items()}
+        return claims | {name: {**unsure, **claims[name]} for name, unsure in members.items()}
 
     def concerns(self, system: str) -> bool:
         """Return whether any data point of a system may be blocked."""
@@ -126,7 +138,8 @@ class Overlap:
         """Return why a data point is blocked, or None if it is not."""
         for former in self._waiting.formers((system, datum)):
             if self._is_left(former):
-                return f"this node must first release {former[1]} from an earlier configuration"
+                _, former_datum = former
+                return f"this node must first release {former_datum} from an earlier configuration"
         return None
 
     def note_releases(self) -> None:
@@ -149,6 +162,7 @@ class Overlap:
                 self._systems[system].mark((datum,))
 
     def _is_left(self, former: Point) -> bool:
+        """Return whether a data point of an earlier configuration has yet to be released."""
         system, datum = former
         reconciler = self._systems.get(system)
         holding = None if reconciler is None else reconciler.holdings.get(datum)

@@ -1,4 +1,8 @@
-"""The operator's pauses, during which a node does not act on the health of a system's service."""
+"""The operator's pauses, during which a node does not act on the health of a system's service.
+
+`flip pause` begins one, and `flip resume` or its time limit ends it. A pause voids the results of
+health checks and verifications. It does not affect acquisitions, releases or addresses.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ from flip.observers import call_each
 from flip.process.memories import Memory
 from flip.timers import Timers
 
-DEFAULT, LONGEST = 3600.0, 7 * 86400.0  # seconds
+DEFAULT = 3600.0  # seconds that a pause lasts
+LONGEST = 7 * 86400.0  # seconds that an operator may ask for
 
 _log = Logger()
 
@@ -76,7 +81,8 @@ class Pauses:
 
     def end(self, systems: Iterable[str] | None = None, why: str = "flip resume") -> list[str]:
         """End the pause of these systems, or of all; return the names of those that had one."""
-        names = [name for name in (self._ends if systems is None else systems) if name in self]
+        requested = self._ends if systems is None else systems
+        names = [name for name in requested if name in self]
         for name in names:
             del self._ends[name]
             self._ended[name] = self._clock.seconds()
@@ -88,13 +94,15 @@ class Pauses:
         """Apply a new configuration."""
         before = self._systems
         self._systems = systems
-        if self._ends:
-            self._ends = {
-                name: max(ends)
-                for name, origins in system_origins(before, systems).items()
-                if (ends := [self._ends[one] for one in origins if one in self])
-            }
-            self._changed()
+        if not self._ends:
+            return
+        inherited = {}
+        for name, origins in system_origins(before, systems).items():
+            ends = [self._ends[origin] for origin in origins if origin in self]
+            if ends:
+                inherited[name] = max(ends)
+        self._ends = inherited
+        self._changed()
 
     def memory(self) -> PausesMemory:
         """Return the state for the next run."""
@@ -118,6 +126,6 @@ class Pauses:
     def _expire(self, system: str) -> None:
         self.end((system,), "the pause has expired")
 
-    def _note(self, kind: str, system: str, what: str) -> None:
-        _log.info("{system}: {what}", system=system, what=what)
-        self._journal.note_event(kind, f"{system}: {what}", EventDetails(system))
+    def _note(self, kind: str, system: str, message: str) -> None:
+        _log.info("{system}: {what}", system=system, what=message)
+        self._journal.note_event(kind, f"{system}: {message}", EventDetails(system))

@@ -1,4 +1,9 @@
-"""The placement of one system's data points, recomputed as nodes come and go."""
+"""The placement of one system's data points, recomputed as nodes come and go.
+
+The placement names the *intended owner* of each data point; `SystemReconciler` updates it once per
+pass, and acquires and releases to match it. While an intended owner is outdated and acquires
+nothing, a *stand-in* serves its data points provisionally (R7).
+"""
 
 from __future__ import annotations
 
@@ -65,7 +70,7 @@ class SystemPlacement:
         self._clock = clock
         self._scheduler = scheduler
         self._cluster_view = cluster_view
-        self._eligible: frozenset[str] | None = None
+        self._eligible: frozenset[str] | None = None  # the nodes that `owners` was computed for
         self._stayed = False  # the last placement was made in STAY mode
         self._timers = Timers(clock)
         self._due = False  # `delay` has elapsed
@@ -94,7 +99,8 @@ class SystemPlacement:
             self._timers.start(moved - self._clock.seconds(), self._delayed)
         if (self._system.type, self._system.data, self._servers, self._preferences) != before:
             self.stop()
-            self._eligible = self._able = None
+            self._eligible = None
+            self._able = None
             if not self._topology.single_owner:
                 self.owners = {}
 
@@ -111,11 +117,11 @@ class SystemPlacement:
 
     def update(self) -> list[str]:
         """Recompute the placement if necessary; return the affected data points."""
-        owners = self.owners
-        wanted = self.wanted
-        provisional = self.provisional
-        urgent = self._urgent
-        stand_ins = self._stand_ins
+        old_owners = self.owners
+        old_wanted = self.wanted
+        old_provisional = self.provisional
+        was_urgent = self._urgent
+        old_stand_ins = self._stand_ins
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
             self._place_replicated()
@@ -125,15 +131,24 @@ class SystemPlacement:
             self._stay()
         else:
             self._follow(self.candidates.servers)
-        self._place_provisionally(replaced=self.owners is not owners)
-        if self._urgent and not (urgent and self._stand_ins is stand_ins):
+        self._place_provisionally(replaced=self.owners is not old_owners)
+        # Each of these attributes is replaced when it changes, so comparing identities is enough.
+        if self._urgent and not (was_urgent and self._stand_ins is old_stand_ins):
             return [*self._system.data]
-        if self.owners is owners and self.wanted is wanted and self.provisional is provisional:
+        if (
+            self.owners is old_owners
+            and self.wanted is old_wanted
+            and self.provisional is old_provisional
+        ):
             return []
-        mine = (self.wanted ^ wanted) | (self.provisional ^ provisional)
-        now = self.owners.get
-        then = owners.get
-        return [one for one in self._system.data if one in mine or now(one) != then(one)]
+        gained_or_lost = (self.wanted ^ old_wanted) | (self.provisional ^ old_provisional)
+        new_owner = self.owners.get
+        old_owner = old_owners.get
+        return [
+            datum
+            for datum in self._system.data
+            if datum in gained_or_lost or new_owner(datum) != old_owner(datum)
+        ]
 
     def next_owner(self, datum: str) -> str | None:
         """Return the node for which this one would release a data point.
@@ -177,17 +192,18 @@ class SystemPlacement:
         returned: peers may not know of them yet, and would compute different owners. A node that is
         merely displaced by a better candidate does not count as lost.
         """
-        unsettled = self._track_penalties()
+        penalty_wait = self._track_penalties()
         if self._eligible is None or self._due:
             self._place(eligible)
             return
         gone = self._eligible - eligible
         if gone and not gone <= self._cluster_view.able_to_serve(self._system.name):
-            self._place(self._eligible & eligible or eligible)
+            remaining = self._eligible & eligible
+            self._place(remaining or eligible)
         if eligible == self._eligible and not self._stayed:
             self.stop()
         elif self._eligible and not self._stayed:  # the present owners can serve meanwhile
-            self._timers.ensure(max(self._system.delay, unsettled), self._delayed)
+            self._timers.ensure(max(self._system.delay, penalty_wait), self._delayed)
         else:
             self._timers.ensure(self._system.delay, self._delayed)
 
@@ -254,28 +270,37 @@ class SystemPlacement:
     def _place_replicated(self) -> None:
         """Place a replicated system: this node wants every data point unless it is excluded."""
         name = self._system.name
-        data = self._system.data
         view = self._cluster_view
         state = view.eligibility_states(name).get(self._me, EligibilityState.FIT)
         if replicates(self._me, state, view.penalty(self._me, name), self.candidates):
-            own = frozenset(data)
+            wanted = frozenset(self._system.data)
         else:
-            mine = self._resource_table.claims()
-            chosen = self.candidates
-            own = frozenset(
-                one
-                for one in (data if chosen.way is PlacementMode.STAY else mine)
-                if one in self._system.points
-                and keeps_replica(state, chosen, view.claims(name, one), claimed=one in mine)
-            )
-            if self._me in view.stand_ins(name) - chosen.servers:  # all candidates are outdated
-                own |= {
-                    one
-                    for one in data
-                    if fills_gap(chosen, view.claims(name, one), claimed=one in mine)
-                }
-        if own != self.wanted:
-            self.wanted = own
+            wanted = self._replicas_of_non_candidate(state)
+        if wanted != self.wanted:
+            self.wanted = wanted
+
+    def _replicas_of_non_candidate(self, state: EligibilityState) -> frozenset[str]:
+        """Return the replicas that this node holds although it should not hold them all."""
+        name = self._system.name
+        data = self._system.data
+        view = self._cluster_view
+        claimed = self._resource_table.claims()
+        chosen = self.candidates
+        # Only while no node is healthy does `keeps_replica` accept an unclaimed data point.
+        considered = data if chosen.way is PlacementMode.STAY else claimed
+        replicas = frozenset(
+            datum
+            for datum in considered
+            if datum in self._system.points
+            and keeps_replica(state, chosen, view.claims(name, datum), claimed=datum in claimed)
+        )
+        if self._me in view.stand_ins(name) - chosen.servers:  # all candidates are outdated
+            replicas |= {
+                datum
+                for datum in data
+                if fills_gap(chosen, view.claims(name, datum), claimed=datum in claimed)
+            }
+        return replicas
 
     def _assign(self, owners: dict[str, str]) -> None:
         before = self.owners
@@ -289,30 +314,40 @@ class SystemPlacement:
         Such a peer acquires nothing until it runs this configuration. A data point that has a
         working holder stays there until then. The others are placed as if the peer were down, and
         handed over when it is ready.
+
+        :param replaced: whether `owners` has changed in this update.
         """
         view = self._cluster_view
         name = self._system.name
-        me = self._me
         able = view.stand_ins(name)
         if able != self._able or replaced:
-            self._able = able
-            waiting = [datum for datum, owner in self.owners.items() if owner not in able]
-            placed = self.compute_owners(able) if able and waiting else {}
-            self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
-            self._own_share = frozenset(datum for datum, id in self._stand_ins.items() if id == me)
+            self._choose_stand_ins(able)
         provisional = view.caretaking.without_macs_in_use(self._system, self._own_share)
+        # `update` compares identities, so an equal, newly filtered set must not replace it.
         if provisional is self._own_share or provisional != self.provisional:
             self.provisional = provisional
         stands_in = bool(view.caretaking.passed_over(name))
-        self._urgent = stands_in and me not in able | view.able_to_serve(name)
+        self._urgent = stands_in and self._me not in able | view.able_to_serve(name)
+
+    def _choose_stand_ins(self, able: frozenset[str]) -> None:
+        """Place the data points whose intended owner cannot acquire on the nodes that can."""
+        self._able = able
+        waiting = [datum for datum, owner in self.owners.items() if owner not in able]
+        placed = self.compute_owners(able) if able and waiting else {}
+        self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
+        self._own_share = frozenset(
+            datum for datum, id in self._stand_ins.items() if id == self._me
+        )
 
     def _report(self, before: Mapping[str, str]) -> None:
-        now = self.owners.get
-        then = before.get
+        """Log the data points whose owner differs from `before`; summarize many."""
+        new_owner = self.owners.get
+        old_owner = before.get
         data = self._system.data
-        moving = list(compress(data, map(ne, map(now, data), map(then, data))))
+        differs = map(ne, map(new_owner, data), map(old_owner, data))  # faster than a loop
+        moving = list(compress(data, differs))
         if len(moving) > LISTED:
-            moves = Counter(zip(map(then, moving), map(now, moving), strict=True))
+            moves = Counter(zip(map(old_owner, moving), map(new_owner, moving), strict=True))
             listed = [
                 f"{count} from {source or NOBODY} to {target or NOBODY}"
                 for (source, target), count in moves.most_common(LISTED)
@@ -332,7 +367,7 @@ class SystemPlacement:
                 "{system}: {datum} is assigned to {target} (previously {source})",
                 system=self._system.name,
                 datum=datum,
-                target=now(datum) or NOBODY,
+                target=new_owner(datum) or NOBODY,
                 source=before.get(datum, NOBODY),
             )
 

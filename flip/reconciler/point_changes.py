@@ -1,4 +1,9 @@
-"""What a configuration change means for one data point; `ResourceTable.switch` applies it."""
+"""What a configuration change means for one data point; `ResourceTable.switch` applies it.
+
+`classify` is pure: it takes the data point's local state and a comparison of its old and new
+settings, and returns one effect. A claim or cleanup is *outdated* if its resource must be released
+with the previous settings.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +18,8 @@ class PointChange(NamedTuple):
     """How the new configuration of a data point compares with the previous one.
 
     :ivar configured: the data point is still configured.
-    :ivar carries_over: so it is, and a resource that was acquired before the change can stay.
-    :ivar reverted: so it is, and `Holding.outdated` matches the new configuration.
+    :ivar carries_over: it is configured, and a resource acquired before the change can stay.
+    :ivar reverted: it is configured, and `Holding.outdated` matches the new configuration.
     :ivar same_hooks: its hooks run the same commands, with the same kernel lease.
     """
 

@@ -7,6 +7,10 @@ A node yields only to a node that can serve. This module answers three questions
 - `delays_handover`: must a working owner keep a data point that the placement assigns elsewhere?
 
 `flip.reconciler.caretaking` is the first half: who may acquire.
+
+A node is *outdated* while a present peer runs a different configuration of a higher rank. It is a
+*caretaker* of a system while no up-to-date server can serve that. It is *broken* if its hooks or
+health checks fail.
 """
 
 from __future__ import annotations
@@ -109,6 +113,7 @@ class Precedence:
         )
 
     def _is_outranked(self, system: str, datum: str, claims: Claims) -> bool:
+        """Return whether this node must drop its claim for a peer that serves the data point."""
         overruled = self._caretaking.duty_for(system, datum).overruled
         serving = (id for id, phase in claims.items() if phase in SERVING and id not in overruled)
         if self._ranks.outranked_by(serving):
@@ -122,6 +127,7 @@ class Precedence:
         return self.better_holder(system, datum) is not None
 
     def _yields_to_caretaker(self, system: str, claims: Claims, phases: Collection[Phase]) -> bool:
+        """Return whether this node gives way to an able caretaker with a claim in `phases`."""
         if not self._ranks.differing() or self._keeps_together(system):
             return False
         claimants = (id for id, phase in claims.items() if phase in phases)

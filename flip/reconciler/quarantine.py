@@ -135,7 +135,7 @@ class Quarantine:
         self._name = resource_table.system.name
         self._system = resource_table.system
         self._hooks = resource_table.hooks
-        self._version = _checksum(self._system, self._hooks)
+        self._version = _checksum(self._system, self._hooks)  # of the hooks that the state is about
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
         self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
         self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
@@ -173,9 +173,9 @@ class Quarantine:
             level, version = self._journal.trust(self._name)
             trust = level if version == self._version else max(0, level)
             self.state = replace(self.state, trust=trust)
-            held = any(one.phase is Phase.HELD for one in recorded)
-            what = ExclusionCause.ALIVE_FAILED.describe(self._system.started_parts)
-            self._feed(ColdStart(held), f"{what} in previous runs")
+            held = any(record.phase is Phase.HELD for record in recorded)
+            description = ExclusionCause.ALIVE_FAILED.describe(self._system.started_parts)
+            self._feed(ColdStart(held), f"{description} in previous runs")
 
     def memory(self) -> QuarantineMemory:
         """Return the state for the next run."""
@@ -193,7 +193,8 @@ class Quarantine:
         self._version = memory.version
         self._tolerated = memory.tolerated
         self._resumed = True
-        self.given_up, self._losses = dict(memory.given_up), dict(memory.losses)
+        self.given_up = dict(memory.given_up)
+        self._losses = dict(memory.losses)
         self._vanished = _vanished(memory)
         if isinstance(self.state.stage, Quarantined):
             self._eligibility.add(self.state.stage.cause, (self._name,))
@@ -220,32 +221,41 @@ class Quarantine:
         outlasts = self.outlasts(system, hooks)
         if isinstance(self.state.stage, Quarantined) and system.hook_timeout < self._timeout:
             self._tolerated = self._timeout
-        self._system, self._hooks, self._version = system, hooks, _checksum(system, hooks)
-        self.given_up = {one: why for one, why in self.given_up.items() if one in system.points}
+        self._version = _checksum(system, hooks)
+        self._system = system
+        self._hooks = hooks
+        self.given_up = {
+            datum: error for datum, error in self.given_up.items() if datum in system.points
+        }
         self._become(self.state if outlasts else self._step(QuarantineEvent.HOOKS_CHANGED))
 
     def outlasts(self, system: System, hooks: Mapping[str, Hook]) -> bool:
         """Return whether the failures so far would also have occurred with this configuration."""
-        failed = [one for one in self._failed(self._system) if one in system.points]
-        members = {member for one in failed for member in self._system.points[one].members}
+        failed = [datum for datum in self._failed(self._system) if datum in system.points]
+        members = {member for datum in failed for member in self._system.points[datum].members}
         listed = (member for point in system.points.values() for member in point.members)
-        alike = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
-        stage = self.state.stage
-        acquiring = isinstance(stage, Quarantined) and stage.cause is ExclusionCause.ALIVE_FAILED
-        old, new = (
-            {event: hook for event, hook in one.items() if not (acquiring and event in VERIFYING)}
-            for one in (self._hooks, hooks)
-        )
+        with_old_timeout = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
+        old_hooks = self._suspect_hooks(self._hooks)
+        new_hooks = self._suspect_hooks(hooks)
         return (
             system.type in ONE_OWNER
             and system.hook_timeout <= self._timeout
             and members.issubset(listed)
             and _checksum(self._system, self._hooks) == self._version
-            and _checksum(self._system, old, failed) == _checksum(alike, new, failed)
+            and _checksum(self._system, old_hooks, failed)
+            == _checksum(with_old_timeout, new_hooks, failed)
         )
+
+    def _suspect_hooks(self, hooks: Mapping[str, Hook]) -> dict[str, Hook]:
+        """Return the hooks, without those for verification if it was `alive` that failed."""
+        stage = self.state.stage
+        acquiring = isinstance(stage, Quarantined) and stage.cause is ExclusionCause.ALIVE_FAILED
+        ignored = VERIFYING if acquiring else ()
+        return {event: hook for event, hook in hooks.items() if event not in ignored}
 
     @property
     def _timeout(self) -> float:
+        """The longest `hook_timeout` that has not prevented the failures."""
         return max(self._system.hook_timeout, self._tolerated)
 
     def retire(self) -> None:
@@ -308,10 +318,10 @@ class Quarantine:
         """Check for stability and for evidence of recovery; call once per pass."""
         before = self._unfit
         self._unfit = self._eligibility.unhealthy(self._name)
-        for one in sorted(before.keys() - self._unfit.keys()):
-            self._feed(Resolved(f"{one.cause.name} {one.subject}", before[one]))
+        for ended in sorted(before.keys() - self._unfit.keys()):
+            self._feed(Resolved(f"{ended.cause.name} {ended.subject}", before[ended]))
         failed = self._failed(self._resource_table.system)
-        regained = any(self._holds(one) for one in failed if one not in self.given_up)
+        regained = any(self._holds(datum) for datum in failed if datum not in self.given_up)
         claimed = any(map(self._claims, failed))
         self._feed(Claims(self._holds_any(), regained, claimed, self._dry_runner is not None))
 
@@ -322,6 +332,7 @@ class Quarantine:
             self._timers.by(due, self._tick, due)
 
     def _tick(self, due: float) -> None:
+        """Let the state machine see that time has passed, or that a hook's file has changed."""
         now = max(due, self._clock.seconds())  # rounding may make a timer fire early
         stage = self.state.stage
         system = self._resource_table.system
@@ -333,12 +344,12 @@ class Quarantine:
             self._feed(QuarantineEvent.HOOKS_CHANGED)
         else:
             failed = self._failed(system)
-            lost = max(
-                (self._losses[one][1] for one in failed if one in self._losses), default=None
-            )
+            losses = (self._losses[datum] for datum in failed if datum in self._losses)
+            last_loss = max((time for _, time in losses), default=None)
             tick = QuarantineTick(
                 self._system.retry_after,
-                steady=all(map(self._holds, failed)) and (lost is None or now - lost >= CALM),
+                steady=all(map(self._holds, failed))
+                and (last_loss is None or now - last_loss >= CALM),
                 served=any(map(self._served, failed or system.data)),
                 disturbs=any(map(self._served, system.data)),
             )
@@ -347,14 +358,14 @@ class Quarantine:
     def _step(self, input: Input) -> QuarantineState:
         return step(self.state, input, self._clock.seconds())
 
-    def _feed(self, input: Input, what: str = "") -> None:
+    def _feed(self, input: Input, description: str = "") -> None:
         if (state := self._step(input)) != self.state:
-            self._become(state, what)
+            self._become(state, description)
 
-    def _become(self, state: QuarantineState, what: str = "") -> None:
+    def _become(self, state: QuarantineState, description: str = "") -> None:
         """Apply a state.
 
-        :param what: describes the failure in place of its cause, if a quarantine begins.
+        :param description: describes the failure in place of its cause, if a quarantine begins.
         """
         before = self.state.stage
         stage = state.stage
@@ -364,7 +375,7 @@ class Quarantine:
             self._journal.remember_trust(self._name, record)
         self._schedule()
         if isinstance(before, Free) and isinstance(stage, Quarantined):
-            text = self._describe(stage.cause, what)
+            text = self._describe(stage.cause, description)
             text += " (run 'flip retry' to make it eligible now)"
             _log.error("{text}", text=text)
             self._journal.note_event("gave-up", text, EventDetails(self._name))
@@ -381,14 +392,16 @@ class Quarantine:
             if running and stage.dry_run is not before.dry_run:
                 self._dry_run()
 
-    def _describe(self, cause: ExclusionCause, what: str = "") -> str:
-        what = what or cause.describe(self._system.started_parts)
+    def _describe(self, cause: ExclusionCause, description: str = "") -> str:
+        description = description or cause.describe(self._system.started_parts)
         outlook = f"this node retries once after {self._system.retry_after:g} s"
         if self.indefinite:
             outlook = "this node is quarantined until there is evidence of recovery"
-        return f"{self._name}: {what}, so other nodes take over; {outlook}"
+        return f"{self._name}: {description}, so other nodes take over; {outlook}"
 
     def _dry_run(self) -> None:
+        """Start a dry run for one failed data point, and feed its result to the state machine."""
+
         def failed(failure: Failure) -> QuarantineEvent:
             if not failure.check(HookFailed):
                 _log.failure("unexpected error in a dry run", failure)
@@ -399,15 +412,14 @@ class Quarantine:
             self._feed(QuarantineEvent.DRY_RUN_FAILED)
             return
         result = self._dry_runner(min(self._failed(system) or system.data))
-        result.addCallbacks(lambda _: QuarantineEvent.DRY_RUN_PASSED, failed).addCallback(
-            self._feed
-        )
+        event = result.addCallbacks(lambda _: QuarantineEvent.DRY_RUN_PASSED, failed)
+        event.addCallback(self._feed)
 
     def _failed(self, system: System) -> list[str]:
         """Return the data points of a system that caused the present quarantine."""
         stage = self.state.stage
         failed = stage.failed if isinstance(stage, Quarantined) else ()
-        return [one for one in failed if one in system.points]
+        return [datum for datum in failed if datum in system.points]
 
     def _can_yield(self) -> bool:
         """Return whether a peer could take over this node's data points."""
@@ -437,8 +449,8 @@ def inheritances(
     quarantines: Mapping[str, Quarantine], config: Config
 ) -> dict[str, QuarantineHistory]:
     """Return, for each system after a change, the worst history of those that it continues."""
-    histories = {name: one.history() for name, one in quarantines.items()}
-    before = {name: one.system for name, one in histories.items()}
+    histories = {name: quarantine.history() for name, quarantine in quarantines.items()}
+    before = {name: history.system for name, history in histories.items()}
     after = {name: config.systems[name] for name in config.me.systems}
 
     def rank(name: str) -> tuple[bool, int]:
@@ -459,20 +471,23 @@ def _checksum(
     configs = [point.config for point in system.special.values()]
     if data is not None:
         special = system.special
-        configs = [special[one].config if one in special else system.config for one in sorted(data)]
+        configs = [
+            special[datum].config if datum in special else system.config for datum in sorted(data)
+        ]
     used = [hook.program for event, hook in hooks.items() if event in HOLDING_HOOKS]
     programs = ((path, _stamp(path)) for hook in used for path in hook.argv)
     arguments = (hook.arguments for hook in used if hook.arguments is not None)
     checks = [system.verify_check] if system.verify_check and VERIFY_SERVICE in hooks else []
     version = 0
-    for one in (system.hook_timeout, system.config, *configs, *programs, *arguments, *checks):
-        version = crc32(repr(one).encode(errors="backslashreplace"), version)
+    for part in (system.hook_timeout, system.config, *configs, *programs, *arguments, *checks):
+        version = crc32(repr(part).encode(errors="backslashreplace"), version)
     return version
 
 
 def _stamp(path: str) -> tuple[int, int] | None:
+    """Return a file's modification time and size, or None if it is inaccessible."""
     try:
-        found = os.stat(path)
+        status = os.stat(path)
     except OSError:
         return None
-    return found.st_mtime_ns, found.st_size
+    return status.st_mtime_ns, status.st_size

@@ -18,7 +18,8 @@ from flip.wire.eligibility import ExclusionCause
 CALM = 60.0  # seconds of holding resources without failure that count as stable
 SOONEST = 1.0  # minimum seconds between reviews of a quarantine
 LONGEST = 64  # maximum backoff, in multiples of `retry_after`
-PROVEN, DISTRUSTED = 1, -2  # trust levels; at or below DISTRUSTED, quarantine survives a crash
+PROVEN = 1  # the trust level after a stable period
+DISTRUSTED = -2  # at or below this trust level, a quarantine survives a crash
 ROUNDING = 1e-6  # of a review period
 
 
@@ -175,6 +176,7 @@ def deadline(state: QuarantineState, retry_after: float) -> float:
 
 
 def _periods(stage: Quarantined, until: float, retry_after: float) -> int:
+    """Return the number of whole review periods from `stage.since` to `until`."""
     return int((until - stage.since) / max(SOONEST, retry_after) + ROUNDING)
 
 
@@ -206,30 +208,40 @@ def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Q
         return stage
     if isinstance(input, GaveUp) and input.cause is stage.cause:
         return replace(stage, failed=stage.failed | {input.datum})
-    if not isinstance(input, Claims):
-        return stage
-    if input.regained or (input.holds and not stage.held):
+    if isinstance(input, Claims):
+        return _after_claims(stage, input, now)
+    return stage
+
+
+def _after_claims(stage: Quarantined, claims: Claims, now: float) -> Free | Quarantined:
+    """Follow this node's claims during a quarantine for a failing `alive`."""
+    if claims.regained or (claims.holds and not stage.held):
         return Free("the resources have started")
-    if input.testable and stage.dry_run is DryRun.UNTRIED:
+    if claims.testable and stage.dry_run is DryRun.UNTRIED:
         stage = replace(stage, dry_run=DryRun.FIRST)
-    if stage.claimed and not input.claimed:  # only now can the peers acquire them
+    if stage.claimed and not claims.claimed:  # only now can the peers acquire them
         stage = replace(stage, since=now, reviewed=now)
-    return replace(stage, claimed=input.claimed)
+    return replace(stage, claimed=claims.claimed)
 
 
 def _review(stage: Quarantined, trust: int, tick: QuarantineTick, now: float) -> Free | Quarantined:
+    """Decide, once per period, whether a quarantine ends."""
     if stage.dry_run is DryRun.FAILED:
         return replace(stage, reviewed=now, dry_run=DryRun.REPEATED)
     if stage.earned:
         return Free("retrying once because this node was stable before", retrying=True)
     if stage.cause is ExclusionCause.VANISHING and tick.steady:
         return Free("resources no longer disappear")
-    periods = backoff(max(0, -trust - 1), 1, LONGEST) if tick.disturbs else 1
-    if not (stage.claimed or tick.served) and _periods(stage, now, tick.retry_after) >= periods:
+    required_periods = backoff(max(0, -trust - 1), 1, LONGEST) if tick.disturbs else 1
+    if (
+        not (stage.claimed or tick.served)
+        and _periods(stage, now, tick.retry_after) >= required_periods
+    ):
         return Free("no other node serves the failed resources")
     return replace(stage, reviewed=now)
 
 
+# The transitions of `Quarantined.dry_run`; any other event leaves it unchanged.
 _DRY_RUNS = {
     (DryRun.FIRST, QuarantineEvent.DRY_RUN_PASSED): DryRun.PASSED,
     (DryRun.FIRST, QuarantineEvent.DRY_RUN_FAILED): DryRun.FAILED,

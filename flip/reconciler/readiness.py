@@ -1,6 +1,9 @@
 """The gate for acquiring and releasing resources (R1), and the status that peers see.
 
 `flip.reconciler.lifecycle` has the rules. This module feeds them and applies the result.
+
+The *gate* is open while this node has quorum, is ready, and has waited for `delay`. The reconciler
+calls `update` whenever quorum or readiness may have changed.
 """
 
 from __future__ import annotations
@@ -180,6 +183,7 @@ class Readiness:
         self._become(step(self.state, tick, now))
 
     def _become(self, state: NodeState) -> None:
+        """Apply a state: schedule its timer, and update the eligibility and the gossiped status."""
         before = self.state
         self.state = state
         if state != before:

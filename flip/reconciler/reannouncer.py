@@ -1,4 +1,9 @@
-"""Re-announcement (R6): after a split brain, the remaining owner updates its neighbours."""
+"""Re-announcement (R6): after a split brain, the remaining owner updates its neighbours.
+
+When two nodes have served a VIP, the neighbours may keep sending to the one that released it. The
+reconciler therefore passes every change of a peer to `Reannouncer`, which makes `alive` due again
+if that peer has, or may have, held what this node keeps.
+"""
 
 from __future__ import annotations
 
@@ -61,29 +66,36 @@ class Reannouncer:
 
         :param touched: the data points on which the peer's claims changed.
         """
-        back = change.state.present and not change.state_before.present
-        if back and self._two_sided:
+        returned = change.state.present and not change.state_before.present
+        if returned and self._two_sided:
             self.repeat()
         elif _has_gap(change):
-            self._suspect_conflicts(change.member, back=back)
+            self._suspect_conflicts(change.member, returned=returned)
         claims = change.claims
         if claims is None:
             return
-        if back:
+        if returned:
             # A returning peer may have held its claimed data points throughout its absence.
             touched = [*touched, *((name, datum) for name in claims for datum in claims[name])]
         for name, data in by_system(touched).items():
-            reconciler = self._systems.get(name)
-            phases = claims.get(name, {})
-            if reconciler is None or not reconciler.single_owner:
-                continue
-            reconciler.announce(filterfalse(phases.__contains__, data))  # the peer released these
-            if Phase.HELD in phases.values():
-                for datum in data:
-                    if phases.get(datum) is Phase.HELD:
-                        self._conflicts.setdefault((name, datum), False)
+            self._claims_changed(name, data, claims.get(name, {}))
 
-    def _suspect_conflicts(self, member: str, *, back: bool) -> None:
+    def _claims_changed(self, name: str, data: list[str], phases: Mapping[str, Phase]) -> None:
+        """Announce the data points that a peer has released, and note those that it holds.
+
+        :param phases: the peer's present claims in the system.
+        """
+        reconciler = self._systems.get(name)
+        if reconciler is None or not reconciler.single_owner:
+            return
+        released = filterfalse(phases.__contains__, data)
+        reconciler.announce(released)
+        if Phase.HELD in phases.values():
+            for datum in data:
+                if phases.get(datum) is Phase.HELD:
+                    self._conflicts.setdefault((name, datum), False)
+
+    def _suspect_conflicts(self, member: str, *, returned: bool) -> None:
         """Suspect a conflict on every data point acquired since a peer last answered.
 
         The peer may have acquired the same data points and released them again, on seeing this
@@ -92,14 +104,14 @@ class Reannouncer:
         """
         answered = self._answered.get(member, math.inf)
         recent = self._clock.seconds() - answered <= self._answer_period
-        if (recent or self._monitored(member)) and not back:
+        if (recent or self._monitored(member)) and not returned:
             return  # the peer answers its regular probes, so packets were only reordered
         for name, reconciler in self._systems.items():
             if reconciler.single_owner:
                 taken = [
-                    one
-                    for one, held in reconciler.holdings.items()
-                    if held.taken is not None and held.taken > answered
+                    datum
+                    for datum, holding in reconciler.holdings.items()
+                    if holding.taken is not None and holding.taken > answered
                 ]
                 self._conflicts |= {(name, datum): True for datum in taken}
                 reconciler.mark(taken)  # schedules the pass that calls `announce_conflicts`

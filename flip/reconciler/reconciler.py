@@ -103,13 +103,14 @@ class Reconciler:
         )
         self._claim_batcher = ClaimBatcher(clock, self._scheduler)
         self._timers = Timers(clock)
-        self._had_quorum = self._all_due = False
-        self._ticket: RestartTicket | None = None
-        self._emptied: list[Deferred[None]] = []
+        self._had_quorum = False
+        self._all_due = False  # whether the next pass decides on every data point
+        self._ticket: RestartTicket | None = None  # kept until the quorum first changes
+        self._emptied: list[Deferred[None]] = []  # the pending results of `release_all`
         listed = [config.systems[name] for name in hooks]
         tracker = membership.quorum_tracker
         self.ownership = LocalOwnership()
-        self.replacements = replacements = Replacements(config.systems, hooks)
+        self.replacements = Replacements(config.systems, hooks)
         self.cluster_view = ClusterView(config, membership.roster, tracker.reachable, is_local)
         self.eligibility = Eligibility(clock, self._scheduler, membership, hooks)
         self.readiness = Readiness(
@@ -118,7 +119,7 @@ class Reconciler:
             self._scheduler,
             self.eligibility,
             **readiness_timing(config, listed),
-            new=not journal.clean or {one.phase for one in journal.held()} == {Phase.UNSURE},
+            new=not journal.clean or {held.phase for held in journal.held()} == {Phase.UNSURE},
         )
         self.failback = Failback(
             config, hooks, self.eligibility, self.cluster_view, journal, membership, self._claims_in
@@ -138,10 +139,10 @@ class Reconciler:
         self.systems = {
             system.name: self._create_system(system, hooks[system.name]) for system in listed
         }
-        self.pauses = Pauses(config.id, {one.name: one for one in listed}, clock, journal)
+        self.pauses = Pauses(config.id, {system.name: system for system in listed}, clock, journal)
         self.pauses.on_change(self._pauses_changed)
         self.orphaned = OrphanedResources(
-            config.id, clock, self._scheduler, journal, runner, replacements
+            config.id, clock, self._scheduler, journal, runner, self.replacements
         )
         self._overlap = Overlap(self.systems, self.orphaned, hooks)
         self.cluster_view.add_obstacle(self._overlap.obstacle, self._overlap.concerns, always=True)
@@ -149,8 +150,10 @@ class Reconciler:
             self._fence, lambda name: bool(self._fenced(name)), always=True
         )
         self._succession = Succession(config, self.systems, self.cluster_view)
-        self.former_holders = former = FormerHolders(config, clock, membership, journal)
-        self.cluster_view.add_obstacle(former.obstacle, former.concerns, always=True)
+        self.former_holders = FormerHolders(config, clock, membership, journal)
+        self.cluster_view.add_obstacle(
+            self.former_holders.obstacle, self.former_holders.concerns, always=True
+        )
         self.mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
         self.config_mismatch = ConfigMismatchAlarm(
             config, clock, self.cluster_view, journal, watch=self.mismatch
@@ -197,9 +200,9 @@ class Reconciler:
         """
         self.former_holders.switch(config)
         self.replacements.switch(config.systems, hooks)
-        quarantines = {name: one.quarantine for name, one in self.systems.items()}
+        quarantines = {name: system.quarantine for name, system in self.systems.items()}
         self._histories = inheritances(quarantines, config)
-        ending = [one for one in self.systems.values() if not outlives(one, config)]
+        ending = [system for system in self.systems.values() if not outlives(system, config)]
         for system in ending:
             if not system.holdings:
                 if system.system.name in config.me.systems:
@@ -207,9 +210,9 @@ class Reconciler:
                 system.stop()
                 del self.systems[system.system.name]
                 self._grants.retire(system.system.name)
-        left = [system for system in ending if system.holdings]
-        self._ending = frozenset(system.system.name for system in left)
-        return interim(config, hooks, left)
+        not_empty = [system for system in ending if system.holdings]
+        self._ending = frozenset(system.system.name for system in not_empty)
+        return interim(config, hooks, not_empty)
 
     def switch(self, config: Config, hooks: Hooks, vacated: Callable[[], None]) -> None:
         """Apply a new configuration; no hook runs for unaffected data points.
@@ -222,7 +225,7 @@ class Reconciler:
         histories = self._histories
         self._histories = {}
         listed = [config.systems[name] for name in hooks]
-        left = self.cluster_view.switch(config)
+        abandoned = self.cluster_view.switch(config)
         leaving = self.readiness.leaving
         self.eligibility.switch(hooks)
         self.readiness.switch(**readiness_timing(config, listed))
@@ -236,15 +239,15 @@ class Reconciler:
                     self.systems[name] = self._create_system(system, hooks[name])
                     self.systems[name].remember((), complete=True, adopt=leaving)  # no cleanup
                     self.systems[name].quarantine.inherit(histories.get(name))
-        for name in sorted(self.systems):
+        for name in sorted(self.systems):  # reorder in place, because other parts share the dict
             self.systems[name] = self.systems.pop(name)
         self.failback.switch(config, hooks)
-        self.pauses.switch({one.name: one for one in listed})
+        self.pauses.switch({system.name: system for system in listed})
         self.roles.switch(config)
         self._overlap.switch(hooks)
         self._succession.switch(config)
         self._reannouncer.switch(config)
-        for name, datum in left:
+        for name, datum in abandoned:  # a removed node may have served these too (R6)
             if name in self.systems and self.systems[name].single_owner:
                 self.systems[name].announce((datum,))
         self.mismatch.switch(config)
@@ -286,7 +289,7 @@ class Reconciler:
             "pauses": self.pauses,
             "roles": self.roles,
             "former holders": self.former_holders,
-            **{f"quarantine {name}": one.quarantine for name, one in self.systems.items()},
+            **{f"quarantine {name}": system.quarantine for name, system in self.systems.items()},
             **{f"starts {name}": system.starts for name, system in self.systems.items()},
         }
 
@@ -326,9 +329,11 @@ class Reconciler:
         return self.systems[name].claims() if name in self.systems else {}
 
     def _fenced(self, name: str) -> frozenset[str]:
+        """Return the data points of a system that wait for the end of an earlier lease."""
         return self.systems[name].system.fenced if name in self.systems else frozenset()
 
     def _fence(self, name: str, datum: str) -> str | None:
+        """Return why a data point is blocked by `_fenced`, or None if it is not."""
         is_fenced = datum in self._fenced(name)
         if not is_fenced or self.cluster_view.newest.is_fence_lifted(name, datum):
             return None
@@ -341,9 +346,13 @@ class Reconciler:
     def holds_outdated(self) -> bool:
         """True while a resource acquired under an earlier configuration awaits release."""
         holdings = (
-            one for reconciler in self.systems.values() for one in reconciler.holdings.values()
+            holding
+            for reconciler in self.systems.values()
+            for holding in reconciler.holdings.values()
         )
-        return any(self.orphaned.left()) or any(one.outdated is not None for one in holdings)
+        return any(self.orphaned.left()) or any(
+            holding.outdated is not None for holding in holdings
+        )
 
     def reconsider(self) -> None:
         """Decide on every data point again, because the cluster view has a new summary (R7)."""
@@ -419,10 +428,7 @@ class Reconciler:
             self._reannouncer.member_changed(change, touched)
             self.failback.member_changed(change)
             self._forward_releases(change, touched)
-        if decision_fields(change.record) != decision_fields(change.record_before) or (
-            change.state is not change.state_before
-            or (change.claims is None) != (change.claims_before is None)
-        ):
+        if _affects_all_decisions(change):
             self._mark_all()
         elif self.cluster_view.ranks.mismatch_persists and change.member != self._config.id:
             self._scheduler.ask()  # the alarm names a revision, which is published after the rank
@@ -437,8 +443,8 @@ class Reconciler:
             for name, datum in touched
             if name in self.systems and datum not in claims.get(name, {})
         )
-        if others := frozenset(id for id in owners if id is not None) - {self._config.id}:
-            self._membership.push_soon(others)
+        if peers := frozenset(id for id in owners if id is not None) - {self._config.id}:
+            self._membership.push_soon(peers)
 
     def _claims_changed(self, touched: Iterable[Point]) -> None:
         for name, data in by_system(touched).items():
@@ -496,6 +502,7 @@ class Reconciler:
         self._scheduler.ask()
 
     def _run_pass(self) -> None:
+        """Run one reconciliation pass; the module's docstring explains the order."""
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
         self._update_eligibility()
@@ -515,6 +522,10 @@ class Reconciler:
             self.orphaned.act()
         for system in self.systems.values():
             system.run_hooks()
+        self._report_emptied()
+
+    def _report_emptied(self) -> None:
+        """Notify the callers of `switch` and `release_all` that wait for releases."""
         if any(not self.systems[name].holdings for name in self._ending):
             self._ending = frozenset()
             self._timers.ensure(0, self._vacated)
@@ -564,7 +575,7 @@ class Reconciler:
         for system in self.systems.values():
             system.dropped.clear()
         claims = self._overlap.with_members(self.claims())
-        crowded = [name for name, one in self.systems.items() if one.crowded]
+        crowded = [name for name, system in self.systems.items() if system.crowded]
         if self._claim_batcher.should_publish(self._membership.own.claims, claims, crowded):
             self._membership.own.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()
@@ -574,6 +585,15 @@ class Reconciler:
     def _answered(self, verdict: object, member: str, question: Question) -> None:
         if checked := self._conflict_check.answered(member, question):
             self._claims_changed(checked)
+
+
+def _affects_all_decisions(change: Change) -> bool:
+    """Return whether a change of a member concerns more than the claims that it has touched."""
+    return (
+        decision_fields(change.record) != decision_fields(change.record_before)
+        or change.state is not change.state_before
+        or (change.claims is None) != (change.claims_before is None)
+    )
 
 
 def outlives(reconciler: SystemReconciler, config: Config) -> bool:
@@ -594,19 +614,21 @@ def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> t
     """
     if not left:
         return config, hooks
-    emptied = {one.system.name: replace(one.system, data=(), special={}) for one in left}
+    emptied = {
+        reconciler.system.name: replace(reconciler.system, data=(), special={})
+        for reconciler in left
+    }
     for name, system in emptied.items():  # a fenced release needs renewals to its end (E13)
         if system.fence is not None and name in config.systems and config.systems[name].voters:
             emptied[name] = replace(system, voters=config.systems[name].voters)
     me = replace(config.me, systems=tuple(sorted({*config.me.systems, *emptied})))
-    return (
-        replace(
-            config,
-            servers={**config.servers, me.id: me},
-            systems=dict(sorted({**config.systems, **emptied}.items())),
-        ),
-        {**hooks, **{one.system.name: one.hooks for one in left}},
+    interim_config = replace(
+        config,
+        servers={**config.servers, me.id: me},
+        systems=dict(sorted({**config.systems, **emptied}.items())),
     )
+    outgoing_hooks = {reconciler.system.name: reconciler.hooks for reconciler in left}
+    return interim_config, {**hooks, **outgoing_hooks}
 
 
 def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any]:

@@ -31,7 +31,7 @@ class Replacements:
     ) -> None:
         self._systems = systems
         self._hooks = hooks
-        self._listers: dict[str, set[str]] | None = None
+        self._listers: dict[str, set[str]] | None = None  # `_listers(systems)`, on first use
         # By system and resource, all systems that listed the resource when that one last did.
         self._former: dict[tuple[str, str], set[str]] = {}
 
@@ -65,16 +65,16 @@ class Replacements:
         """
         if self._listers is None:
             self._listers = _listers(self._systems)
-        now = self._listers.get(resource, set())
-        gained = now - self._former.get((system, resource), now)
-        moved = len(gained) == 1 and system not in now and gained <= self._hooks.keys()
+        listers = self._listers.get(resource, set())
+        gained = listers - self._former.get((system, resource), listers)
+        moved = len(gained) == 1 and system not in listers and gained <= self._hooks.keys()
         return gained.pop() if moved else system
 
 
 def _listers(systems: Systems) -> dict[str, set[str]]:
     """Return the systems that list each resource."""
-    found = defaultdict(set)
+    listers = defaultdict(set)
     for system in systems.values():
         for slot in slots(system):
-            found[slot.resource].add(slot.system)
-    return found
+            listers[slot.resource].add(slot.system)
+    return listers

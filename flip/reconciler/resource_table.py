@@ -1,4 +1,10 @@
-"""The local state of a system's data points, in memory and in the journal."""
+"""The local state of a system's data points, in memory and in the journal.
+
+A `Holding` is the state of one data point, including the phase of this node's claim.
+`SystemReconciler` changes claims through the `ResourceTable`, which keeps the journal and the
+published claims in step. Each journal record has the `down` hook, members and config that release
+the resource, even after a crash or a configuration change (R4).
+"""
 
 from __future__ import annotations
 
@@ -59,7 +65,11 @@ class ResourceTable:
 
     def errors(self) -> dict[str, str]:
         """Return the error of each data point whose last hook has failed."""
-        return {datum: one.error for datum, one in self.holdings.items() if one.error is not None}
+        return {
+            datum: holding.error
+            for datum, holding in self.holdings.items()
+            if holding.error is not None
+        }
 
     @property
     def equipped(self) -> bool:
@@ -82,40 +92,43 @@ class ResourceTable:
         :returns: the adopted data points.
         """
         adopt = adopt and complete
-        named: dict[str, Phase] = {}
+        recorded_phases: dict[str, Phase] = {}
         for held in recorded:
-            # A replacement hook is trusted to handle the resources of its predecessor. A different
-            # config (such as the interface) or different members mean that the resource is in a
-            # different place.
-            as_now = self._is_alike(held.datum, held.down, held.members, held.config)
-            outdated = None if as_now else held
-            if held.phase is Phase.UNSURE and not self.hooks["down"].runnable:
-                self.holdings[held.datum] = Holding(
-                    cleaning=True, superseded=True, outdated=outdated
-                )
-                continue
-            if as_now and not self._down:
-                self._down = held.down
-            self.holdings[held.datum] = Holding(
-                Phase.UNSURE,
-                # An unsure record was inherited by the previous run and never confirmed.
-                recorded=held.phase is not Phase.UNSURE,
-                outdated=outdated,
-                vague=held.phase is Phase.TAKING,
-                unadopted=self._unadopted(held) if as_now else None,
-            )
-            named[held.datum] = held.phase
-            same = held.down == self.hooks["down"].recorded
-            if adopt and as_now and held.phase is Phase.HELD and same:
-                self._adopt(held)
+            self._restore(held, adopt=adopt)
+            recorded_phases[held.datum] = held.phase
         if not adopt:
             self._suspect(self.system.data, complete=complete)
         for datum, holding in self.holdings.items():
             if holding.phase is not None:
-                self._record(datum, named.get(datum, Phase.UNSURE))
+                self._record(datum, recorded_phases.get(datum, Phase.UNSURE))
         return [datum for datum, holding in self.holdings.items() if holding.phase is Phase.HELD]
 
+    def _restore(self, held: Held, *, adopt: bool) -> None:
+        """Create the holding for one of the journal's records."""
+        # A replacement hook is trusted to handle the resources of its predecessor. A different
+        # config (such as the interface) or different members mean that the resource is in a
+        # different place.
+        alike = self._is_alike(held.datum, held.down, held.members, held.config)
+        outdated = None if alike else held
+        if held.phase is Phase.UNSURE and not self.hooks["down"].runnable:
+            self.holdings[held.datum] = Holding(cleaning=True, superseded=True, outdated=outdated)
+            return
+        if alike and not self._down:
+            self._down = held.down
+        self.holdings[held.datum] = Holding(
+            Phase.UNSURE,
+            # An unsure record was inherited by the previous run and never confirmed.
+            recorded=held.phase is not Phase.UNSURE,
+            outdated=outdated,
+            vague=held.phase is Phase.TAKING,
+            unadopted=self._unadopted(held) if alike else None,
+        )
+        same_down = held.down == self.hooks["down"].recorded
+        if adopt and alike and held.phase is Phase.HELD and same_down:
+            self._adopt(held)
+
     def _adopt(self, held: Held) -> None:
+        """Keep holding a resource after a graceful restart; only the provider needs `alive`."""
         provided = self.hooks["alive"].provided
         self.holdings[held.datum] = Holding(
             Phase.HELD,
@@ -133,11 +146,13 @@ class ResourceTable:
         for datum in data:
             holding = self.holdings.get(datum)
             if holding is None or (holding.phase is None and holding.running is None):
-                self.holdings[datum] = holding = self._assumed()
+                holding = self._assumed()
+                self.holdings[datum] = holding
                 if holding.phase is not None:
                     self._record(datum, holding.phase)
 
     def _assumed(self) -> Holding:
+        """Return the holding for a resource that may be active here without a record."""
         # Without its hooks, a claim would block the peers until the programs appear.
         return Holding(Phase.UNSURE) if self.equipped else Holding(cleaning=True)
 
@@ -161,32 +176,28 @@ class ResourceTable:
         :param leaving: this node will acquire nothing, so added data points need no cleanup.
         """
         before = self.system
-        records = {datum: self._as_acquired(datum) for datum in self.holdings}
+        records = [self._as_acquired(datum) for datum in self.holdings]
         new_alive = self.hooks["alive"].recorded != hooks["alive"].recorded
         same_hooks = _commands(self.hooks) == _commands(hooks) and _lease(before) == _lease(system)
+        self._configure(system, hooks)
+
+        # Classification changes nothing, and reads nothing that `_revise_pending` changes.
+        effects = [self._classify(record, same_hooks=same_hooks) for record in records]
+
+        for record, effect in zip(records, effects, strict=True):
+            self._revise_pending(record.datum, before, new_alive=new_alive, same_hooks=same_hooks)
+            self._apply(effect, record, before, new_alive=new_alive)
+        if not leaving:
+            self._suspect_added(before)
+
+    def _configure(self, system: System, hooks: Mapping[str, Hook]) -> None:
+        """Make a configuration the active one, without touching any holding."""
         self.system = system
         self.hooks = hooks
         self._config = as_json(system.config)
         self._down = hooks["down"].recorded or self._down
         if system.data:  # an emptied system keeps its bitmaps, which are cheaper than names
             self._claims = Phases(system.data).amended(self._claims)
-        for datum, record in records.items():
-            holding = self.holdings[datum]
-            change = self._compare(record, holding.outdated, same_hooks=same_hooks)
-            if not change.configured:
-                holding.unconfigure()
-            if new_alive and holding.phase is Phase.TAKING:
-                holding.reset_backoff()  # the failures were those of a different program
-            elif not same_hooks or before.type != system.type:
-                holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
-            self._apply(classify(holding, change), record, before, new_alive=new_alive)
-        known = frozenset(before.data)
-        added = [datum for datum in system.data if datum not in known and not leaving]
-        # In an exclusive system, added data points are released first, as at startup.
-        self._suspect(added, complete=not system.exclusive)
-        for datum in added:
-            if self.holdings.get(datum, Holding()).phase is Phase.UNSURE:
-                self._record(datum, Phase.UNSURE)
 
     def _as_acquired(self, datum: str) -> Held:
         """Return the record of a holding's resource under the active configuration."""
@@ -195,13 +206,15 @@ class ResourceTable:
         recorded_phase = Phase.UNSURE if phase is None else phase
         return Held(self.system.name, datum, recorded_phase, self._down, config, members)
 
-    def _compare(self, record: Held, outdated: Held | None, *, same_hooks: bool) -> PointChange:
-        """Compare a record of the previous configuration with the active one."""
+    def _classify(self, record: Held, *, same_hooks: bool) -> ChangeEffect:
+        """Return the effect of a change on the holding whose previous settings `record` has."""
         datum = record.datum
+        holding = self.holdings[datum]
+        outdated = holding.outdated
         configured = datum in self.system.points
         members, config = self.present(datum)
         alike = configured and self._is_alike(datum, record.down, record.members, record.config)
-        return PointChange(
+        change = PointChange(
             configured=configured,
             carries_over=alike,
             reverted=configured and outdated is not None and self._is_present(outdated),
@@ -209,6 +222,19 @@ class ResourceTable:
             same_members=members == record.members,
             same_config=config == record.config,
         )
+        return classify(holding, change)
+
+    def _revise_pending(
+        self, datum: str, before: System, *, new_alive: bool, same_hooks: bool
+    ) -> None:
+        """End the pending cleanup or backoff of a holding, if a change has made it pointless."""
+        holding = self.holdings[datum]
+        if datum not in self.system.points:
+            holding.unconfigure()
+        if new_alive and holding.phase is Phase.TAKING:
+            holding.reset_backoff()  # the failures were those of a different program
+        elif not same_hooks or before.type != self.system.type:
+            holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
 
     def _apply(
         self, effect: ChangeEffect, record: Held, before: System, *, new_alive: bool
@@ -234,6 +260,17 @@ class ResourceTable:
                 self._record(datum, record.phase)
             case ChangeEffect.RECORD:
                 self._record(datum, record.phase)
+
+    def _suspect_added(self, before: System) -> None:
+        """Treat the data points that a change has added like unrecorded ones at startup."""
+        data_before = frozenset(before.data)
+        added = [datum for datum in self.system.data if datum not in data_before]
+        # In an exclusive system, they are released first.
+        self._suspect(added, complete=not self.system.exclusive)
+        for datum in added:
+            holding = self.holdings.get(datum)
+            if holding is not None and holding.phase is Phase.UNSURE:
+                self._record(datum, Phase.UNSURE)
 
     def _unadopted(self, held: Held) -> Held | None:
         """Return a hook's record if the provider has replaced that hook, and cannot undo it."""
@@ -350,35 +387,38 @@ class ResourceTable:
             yield self.verify(datum), ServiceRepair.NONE
         if paused:
             return
-        config = self.present(datum)[1]
+        _, config = self.present(datum)
         if self.system.units:
             call = self._call("check", datum, self.hooks["alive"].program, (datum,), config)
             yield call._replace(timeout=max(call.timeout, SYSTEMD_TIMEOUT)), ServiceRepair.START
         if VERIFY_SERVICE in self.hooks:
             call = self._call("check", datum, self.hooks[VERIFY_SERVICE], (datum,), config)
             check = self.system.verify_check
-            yield (
-                (call if check is None else call._replace(timeout=check.timeout)),
-                ServiceRepair.RESTART,
-            )
+            if check is not None:
+                call = call._replace(timeout=check.timeout)
+            yield call, ServiceRepair.RESTART
 
     def down(self, datum: str, holding: Holding) -> HookCall:
         """Return the call that releases a data point, using the settings that acquired it."""
-        hook, (members, config), old = self.hooks["down"], self.present(datum), holding.outdated
-        if old is not None:
-            persistent = holding.vague and holding.failures >= CREDIBLE and holding.failures % 2
-            members = old.members
-            # If both `alive` and `down` seem to fail with the recorded config, alternate with the
-            # current one.
-            if old.down and not (old.down == hook.recorded and persistent):
-                hook = Hook.of_record(old.down)
-                config = old.config
-        call = self._call("down", datum, hook, members, config)
-        return call if old is None else call._replace(timeout=max(call.timeout, holding.timeout))
+        hook = self.hooks["down"]
+        members, config = self.present(datum)
+        record = holding.outdated
+        if record is None:
+            return self._call("down", datum, hook, members, config)
+        # If both `alive` and `down` seem to fail with the recorded config, alternate with the
+        # current one.
+        keeps_failing = holding.vague and holding.failures >= CREDIBLE
+        tries_current = keeps_failing and holding.failures % 2 == 1
+        if record.down and not (record.down == hook.recorded and tries_current):
+            hook = Hook.of_record(record.down)
+            config = record.config
+        call = self._call("down", datum, hook, record.members, config)
+        return call._replace(timeout=max(call.timeout, holding.timeout))
 
     def _call(
         self, event: str, datum: str, hook: Hook, members: tuple[str, ...], config: str
     ) -> HookCall:
+        """Build a hook call; starting and stopping units has no time limit."""
         name = self.system.name
         timeout = self.system.hook_timeout
         if hook.units and event != "check":
@@ -386,9 +426,14 @@ class ResourceTable:
         return HookCall(hook, event, name, datum, config, self._me, timeout, members)
 
     def _record(self, datum: str, phase: Phase) -> None:
+        """Note a holding's claim for publication, and write its journal record.
+
+        :param phase: the phase to record, unless the holding's flags say that less is known.
+        """
         holding = self.holdings[datum]
         self._changed[datum] = holding.published
-        down, (members, config) = self._down, self.present(datum)
+        down = self._down
+        members, config = self.present(datum)
         if holding.outdated is not None:
             call = self.down(datum, holding)
             down = call.hook.recorded

@@ -3,6 +3,9 @@
 The peers are told first, and do not vote against the node for `RESTART_GRACE` seconds. Resources
 whose safety depends on a lease that the restart could outlast are handed over instead. The
 announcement also decides whose turn it is, so it precedes that handover and is repeated after it.
+
+`GracefulRestart.prepare` steps through the stages, and `RestartConditions` answers its questions.
+To *vacate* a system is to release all its resources, and to be ineligible for it meanwhile.
 """
 
 from __future__ import annotations
@@ -167,11 +170,13 @@ class RestartConditions:
         ]
 
     def _vacates(self, peer: str) -> bool:
+        """Return whether a peer is handing over any system for its own restart."""
         record = self._membership.roster[peer].record
         if record is None or record.status == Status.LEAVING:
             return False
         return any(
-            exclusion_cause(record, one) is ExclusionCause.RESTARTING for one in record.ineligible
+            exclusion_cause(record, system) is ExclusionCause.RESTARTING
+            for system in record.ineligible
         )
 
     def obstacle(self) -> str | None:
@@ -179,7 +184,7 @@ class RestartConditions:
         if self._journal.error is not None or not self._journal.locked:
             return "the state database cannot be written"
         records = (self._membership.roster[id].record for id in self.peers())
-        older = [one.member for one in records if one is not None and not one.restart]
+        older = [record.member for record in records if record is not None and not record.restart]
         return f"the version on {few(older)} is too old" if older else None
 
     def busy(self, vacated: Collection[str]) -> str | None:
@@ -189,7 +194,7 @@ class RestartConditions:
             doomed = system.system.on_isolation == "release" and not self._membership.has_quorum
             if (name in vacated or doomed) and system.claims():
                 return f"{name} has not been released"
-            if any(one.running not in (None, CHECK) for one in system.holdings.values()):
+            if any(holding.running not in (None, CHECK) for holding in system.holdings.values()):
                 return f"a hook of {name} is running"
         if self._reconciler.orphaned.hook_began is not None:
             return "a hook of an earlier configuration is running"
@@ -222,7 +227,9 @@ class RestartConditions:
         view = self._reconciler.cluster_view
         systems = self._reconciler.systems
         for name in sorted(vacated):
-            data = systems[name].system.data if name in systems and not view.alone(name) else ()
+            if name not in systems or view.alone(name):
+                continue
+            data = systems[name].system.data
             if any(Phase.HELD not in view.claims(name, datum).values() for datum in data):
                 return f"{name} has not been taken over"
         return None
@@ -243,18 +250,21 @@ class RestartConditions:
 
         A leftover that a peer serves already has no lease that a restart could outlast.
         """
-        view = self._reconciler.cluster_view
         return [
             name
-            for name, one in self._reconciler.systems.items()
-            if must_hand_over(one.system)
-            and any(
-                phase is not Phase.RELEASING
-                or not one.single_owner
-                or Phase.HELD not in view.present_claimants(name, datum).values()
-                for datum, phase in one.claims().items()
-            )
+            for name, system in self._reconciler.systems.items()
+            if must_hand_over(system.system) and self._has_claim_to_hand_over(name)
         ]
+
+    def _has_claim_to_hand_over(self, name: str) -> bool:
+        system = self._reconciler.systems[name]
+        view = self._reconciler.cluster_view
+        for datum, phase in system.claims().items():
+            if phase is not Phase.RELEASING or not system.single_owner:
+                return True
+            if Phase.HELD not in view.present_claimants(name, datum).values():
+                return True
+        return False
 
     def lost_by_releasing(self, names: Iterable[str]) -> str | None:
         """Return why releasing these systems would end a service, or None.
@@ -289,12 +299,14 @@ class RestartConditions:
             if not (system.exclusive and config.id in system.voters):
                 continue
             needed = majority(len(system.voters))
-            others = {*system.voters} - {config.id}
+            other_voters = {*system.voters} - {config.id}
             slack = LeaseTerms.of(system).permit * (1 - 1 / RENEWALS)
             in_use = name in served or name in self._reconciler.claims()
-            lost = len(others & {*peers}) == needed - 1 and len(others) >= needed
-            if in_use and lost and slack < seconds:
-                missing = few(sorted(others - {*peers}))
+            decides_majority = (
+                len(other_voters & {*peers}) == needed - 1 and len(other_voters) >= needed
+            )
+            if in_use and decides_majority and slack < seconds:
+                missing = few(sorted(other_voters - {*peers}))
                 return f"the leases of {name} would expire, because its voter {missing} is missing"
         return None
 
@@ -328,8 +340,11 @@ class GracefulRestart:
         self._vacated: frozenset[str] = frozenset()
         self._edited: Callable[[], bool] | None = None  # whether the last check is outdated
         self._halted: list[str] = []  # the paused systems whose service is down
-        self._why: str | None = None  # no resource can stay
-        self._began = self._limit = self._announced = self._idle_since = 0.0
+        self._why: str | None = None  # the reason why no resource can stay
+        self._began = 0.0  # when the check ended, and the wait for an idle moment began
+        self._limit = 0.0  # when that wait is given up
+        self._announced = 0.0  # when the announcement was last made or withdrawn
+        self._idle_since = 0.0  # when this node was last found busy
         self._away = QUICKEST  # the expected seconds between the two runs
         self._inputs = 0  # how many there have been
         self._sleep: Deferred[None] | None = None
@@ -367,11 +382,12 @@ class GracefulRestart:
             while self.stage.preparing:
                 inputs = self._inputs
                 result = await steps[self.stage]()
-                if result is not None and inputs == self._inputs:  # or it is outdated
-                    if advance(self.stage, result).replaces and self._edited and self._edited():
-                        result = Input.RECONFIGURED
-                    self._refuse_losses(result)
-                    self._feed(result)
+                if result is None or inputs != self._inputs:
+                    continue  # no result, or a later input has made it obsolete
+                if advance(self.stage, result).replaces and self._edited and self._edited():
+                    result = Input.RECONFIGURED
+                self._refuse_losses(result)
+                self._feed(result)
         except Exception:
             self._feed(Input.REFUSED)
             raise
@@ -399,14 +415,16 @@ class GracefulRestart:
         """Return the node's current state, for its next run."""
         systems = self._reconciler.systems
         state = self._reconciler.eligibility.state
-        holdings = (one for system in systems.values() for one in system.holdings.values())
-        unsure = frozenset(one for one in systems if Phase.UNSURE in systems[one].claims().values())
+        holdings = (holding for system in systems.values() for holding in system.holdings.values())
+        unsure = frozenset(
+            name for name, system in systems.items() if Phase.UNSURE in system.claims().values()
+        )
         return RestartTicket(
             deadline,
             frozenset(name for name in systems if state(name) is EligibilityState.FIT),
             unsure,
             dict(anchors),
-            reannounce=any(one.again or one.running == "alive" for one in holdings),
+            reannounce=any(holding.again or holding.running == "alive" for holding in holdings),
             state_hooks_pending=not self._state_hooks.idle or bool(unsure),
             penalized={name: self._reconciler.eligibility.penalized(name) for name in systems},
             roles=self._notify_scripts.reported,
@@ -451,18 +469,14 @@ class GracefulRestart:
         stage = advance(self.stage, input)
         conditions = self._conditions
         loss = None
-        if stage in (Stage.RELEASING, Stage.HANDING_OVER):
-            released = conditions.to_hand_over() if stage is Stage.RELEASING else self._halted
-            if halted := [name for name in self._halted if name in released]:
-                raise CannotRestart(
-                    f"It has to hand over {few(halted)}, which would start a service that is paused"
-                    " and stopped. Start the service, or run 'flip resume', first."
-                )
         if stage is Stage.RELEASING:
+            self._refuse_halted(conditions.to_hand_over())
             loss = conditions.lost_by_releasing(conditions.to_hand_over())
         elif stage is Stage.HANDING_OVER:
+            self._refuse_halted(self._halted)
             loss = conditions.lost_by_releasing(self._reconciler.systems)
-            loss = loss and f"{self._why}, so {loss}"
+            if loss is not None:
+                loss = f"{self._why}, so {loss}"
         if stage is Stage.RELEASING or stage.replaces:
             loss = loss or conditions.lost_by_absence(self._away)
         if loss is not None:
@@ -471,7 +485,16 @@ class GracefulRestart:
                 " interruption and restart the service, for example with 'systemctl restart flip'."
             )
 
+    def _refuse_halted(self, released: Collection[str]) -> None:
+        """Raise `CannotRestart` if any of these systems is paused, and its service stopped."""
+        if halted := [name for name in self._halted if name in released]:
+            raise CannotRestart(
+                f"It has to hand over {few(halted)}, which would start a service that is paused"
+                " and stopped. Start the service, or run 'flip resume', first."
+            )
+
     async def _check(self, check: StartupCheck) -> Input:
+        """Run the startup check, and set the limits of the wait that follows."""
         began = self._clock.seconds()
         self._edited = await check()
         self._began = self._clock.seconds()
@@ -482,6 +505,7 @@ class GracefulRestart:
         return Input.PROCEED
 
     async def _wait(self) -> Input | None:
+        """Look once whether this node's turn and an idle moment have come; None if not yet."""
         now = self._clock.seconds()
         ahead = self._ahead()
         releasing = self._releasing()
@@ -526,8 +550,8 @@ class GracefulRestart:
         await self._pause(self._rng.uniform(POLL, BACKOFF))
         return Input.PROCEED
 
-    def _cannot_keep(self, why: str) -> Input:
-        self._why = why
+    def _cannot_keep(self, reason: str) -> Input:
+        self._why = reason
         return Input.CANNOT_KEEP
 
     def _ahead(self) -> list[str]:
@@ -550,9 +574,10 @@ class GracefulRestart:
         """Return whether a vacated system has a release that is still in time."""
         now = self._clock.seconds()
         releases = awaited_releases(self._reconciler, RetryPolicy.BOUNDED, self._began, now)
-        return any(one.system in self._vacated for one in releases)
+        return any(release.system in self._vacated for release in releases)
 
     async def _pause(self, seconds: float) -> None:
+        """Sleep while the outcome of the restart is open; `cancel` ends the sleep."""
         if self.stage.preparing:
             self._sleep = deferLater(self._clock, seconds)
             await self._sleep.addErrback(lambda cancelled: None)

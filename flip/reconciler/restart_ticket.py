@@ -66,7 +66,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     @property
     def descriptors(self) -> list[int]:
         """The file descriptors that the next run inherits."""
-        return [one.descriptor for one in (self.muted, self.muted_hooked) if one is not None]
+        return [muted.descriptor for muted in (self.muted, self.muted_hooked) if muted is not None]
 
     def valid(self, now: float) -> bool:
         """Return whether the peers still wait for this node, and its addresses have not expired."""

@@ -7,6 +7,8 @@ one. A node that has deferred for `OVERLAP` seconds has diverged from it, and is
 
 A *silent* check says nothing about the role, so it changes no state. The owner keeps what it holds
 until a peer is promoted, or until it could no longer learn of that.
+
+`flip.reconciler.roles` builds the `RoleView`, and applies the result.
 """
 
 from __future__ import annotations
@@ -87,16 +89,22 @@ def step(state: RoleState, view: RoleView) -> RoleState:
     state = replace(state, term=term, barred=state.barred and not appointed)
     if state.barred or not view.passes:
         return state
-    other = rival(state, view)
-    if other is None and view.holds:
-        own = term if term.owner == view.me and not appointed else next_term(term, view.me)
-        return replace(state, term=own, served=True, since=None)
-    if other is None or term.owner == view.me:
+    primary = rival(state, view)
+    if primary is None and view.holds:
+        if term.owner != view.me or appointed:
+            term = next_term(term, view.me)
+        return replace(state, term=term, served=True, since=None)
+    if primary is None or term.owner == view.me:
         return replace(state, since=None)
+    return _defer(state, view, primary)
+
+
+def _defer(state: RoleState, view: RoleView, primary: str) -> RoleState:
+    """Measure for how long this node passes beside a different primary; bar it after `OVERLAP`."""
     # A time from before a reboot only shortens the measured overlap.
     since = view.now if state.since is None else min(state.since, view.now)
     # An owner that is silent but not voted down may have crashed, and this node been promoted.
-    peer = view.peers.get(other)
+    peer = view.peers.get(primary)
     overlaps = peer is not None and peer.responds and peer.role.passes
     certain = view.ready and (state.served or overlaps)
     return replace(state, since=since, barred=certain and view.now >= since + OVERLAP)
@@ -149,11 +157,8 @@ def rival(state: RoleState, view: RoleView) -> str | None:
     """
     term = state.term
     peers = {id: peer for id, peer in view.peers.items() if peer.listed}
-    owner = peers.get(term.owner)
-    if owner is not None and (owner.present or state.served):
-        stepped_down = owner.role in STEPPED_DOWN and owner.term >= term  # not an older report
-        if not stepped_down:
-            return term.owner
+    if _owner_remains(state, peers.get(term.owner)):
+        return term.owner
     stale = state.served and term.owner != view.me
     replaced_by = term.owner if stale else None
     if view.holds or (term.appointed and term.owner == view.me):
@@ -164,6 +169,14 @@ def rival(state: RoleState, view: RoleView) -> str | None:
         if stale and peer.present and peer.role is ServiceRole.PRIMARY:
             return id
     return replaced_by
+
+
+def _owner_remains(state: RoleState, owner: RolePeer | None) -> bool:
+    """Return whether the peer that owns the latest term still counts as the primary."""
+    if owner is None or not (owner.present or state.served):
+        return False
+    stepped_down = owner.role in STEPPED_DOWN and owner.term >= state.term  # not an older report
+    return not stepped_down
 
 
 def successor(state: RoleState, view: RoleView) -> str | None:
@@ -200,12 +213,12 @@ def role_of(state: RoleState, view: RoleView) -> ServiceRole:
         return ServiceRole.UNKNOWN
     if not view.passes:
         return ServiceRole.STANDBY
-    return (
-        ServiceRole.STALE if state.served and state.term.owner != view.me else ServiceRole.PRIMARY
-    )
+    if state.served and state.term.owner != view.me:
+        return ServiceRole.STALE
+    return ServiceRole.PRIMARY
 
 
 def inherit(origins: list[RoleState]) -> RoleState:
     """Return a system's state after a change, given those of the systems that it continues."""
-    latest = max(origins, key=lambda one: one.term, default=RoleState())
-    return replace(latest, barred=any(one.barred for one in origins))
+    latest = max(origins, key=lambda state: state.term, default=RoleState())
+    return replace(latest, barred=any(state.barred for state in origins))

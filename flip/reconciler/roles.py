@@ -2,6 +2,9 @@
 
 This module feeds them, and stores, gossips and imposes the result. Every node takes part, even an
 arbiter, so that any quorum remembers the latest term.
+
+A *role check* says whether the service on a node is the primary. Each change of owner begins a
+numbered *term*. A node that may lack the writes of the latest term is excluded (R11).
 """
 
 from __future__ import annotations
@@ -69,7 +72,7 @@ class Roles:
         self._claims = claims
         self._isolated = isolated
         self._timers = Timers(eligibility.clock)
-        self._results: dict[str, bool | None] = {}
+        self._results: dict[str, bool | None] = {}  # by system, the last argument of `checked`
         self.states: dict[str, RoleState] = {}
         self._resources: dict[str, tuple[str, ...]] = {}
         self._stored = RolesMemory()
@@ -91,7 +94,9 @@ class Roles:
 
     def switch(self, config: Config) -> None:
         """Apply a configuration, at the start and after each change."""
-        previous, self._config, before = self._config, config, self.states
+        previous = self._config
+        before = self.states
+        self._config = config
         self.states, self._resources = self._inherited(config.systems)
         self._results = {
             name: self._results.get(name)
@@ -106,16 +111,22 @@ class Roles:
     def _inherited(
         self, systems: Mapping[str, System]
     ) -> tuple[dict[str, RoleState], dict[str, tuple[str, ...]]]:
-        after = resources_by_system({name: one for name, one in systems.items() if one.role_check})
+        """Return the states and the resources of those systems that have a role check."""
+        after = resources_by_system(
+            {name: system for name, system in systems.items() if system.role_check}
+        )
         states = {
-            name: role_states.inherit([self.states[one] for one in former if one in self.states])
+            name: role_states.inherit(
+                [self.states[origin] for origin in former if origin in self.states]
+            )
             for name, former in origins(self._resources, after).items()
         }
         return states, after
 
     def foresee(self, config: Config, name: str) -> str | None:
         """Return why this node would be excluded after `switch`, whatever the running peers do."""
-        state = self._inherited(config.systems)[0][name]
+        states, _ = self._inherited(config.systems)
+        state = states[name]
         stale = state.served and state.term.owner != config.id
         return ExclusionCause.BARRED.message if state.barred or stale else None
 
@@ -144,9 +155,9 @@ class Roles:
     def appoint(self, system: str, id: str) -> None:
         """Make a node the owner of a system that follows a primary, even if it is barred."""
         state = self.states.get(system)
-        if state is None or (
-            state.term.owner == id and self.role(system, id) is ServiceRole.PRIMARY
-        ):
+        if state is None:
+            return
+        if state.term.owner == id and self.role(system, id) is ServiceRole.PRIMARY:
             return
         term = role_states.next_term(state.term, id, appointed=True)
         self.states[system] = replace(state, term=term)
@@ -162,40 +173,44 @@ class Roles:
         for name, state in self.states.items():
             view = self._view(name)
             silent = self._silent_holders(name, view)
-            roles = {id: peer.role for id, peer in view.peers.items() if peer.responds}
-            roles[view.me] = role_states.role_of(state, view)
-            passing = sorted(id for id, role in roles.items() if role.passes)
-            barred = [id for id in passing if roles[id] is ServiceRole.BARRED]
-            move = f"'flip move {name} NODE'"
-            if len(passing) > 1:
-                text = f"{name}: the role check passes on more than one node: {few(passing)}"
-                text += f"; {state.term.owner} is the owner" if state.term.owner in passing else ""
-                text += f"; barred: {few(barred)}" if barred else ""
-                action = f"Demote all but the owner, or choose a different one with {move}"
-                yield Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
-            elif barred or ServiceRole.STALE in roles.values():
-                text = (
-                    f"{name}: the role check passes on {passing[0]}, but it may lack what was"
-                    f" written to {state.term.owner or 'a different primary'}"
-                )
-                action = (
-                    "Restore the later primary and demote this one, or accept its data with"
-                    f" 'flip move {name} {passing[0]}'"
-                )
-                yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
-            elif passing and not silent and (outdated := self._unchecked_holders(view)):
-                text = (
-                    f"{name}: the role check passes on {passing[0]}, but {few(outdated)} serves it"
-                    " with an outdated configuration, which has no role check"
-                )
-                action = f"Stop flip on {few(outdated)}, and upgrade or repair it"
-                yield Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+            alarm = self._primary_alarm(name, state, view, silent_holder=bool(silent))
+            if alarm is not None:
+                yield alarm
             if silent:  # last, because its remedy does not help beside a stale primary
                 text = (
                     f"{name}: the role check gets no answer on {few(silent)}, which remains the"
                     " owner until a different node is promoted"
                 )
                 yield Alarm(AlarmCode.PRIMARY_SILENT, text, name, name)
+
+    def _primary_alarm(
+        self, name: str, state: RoleState, view: RoleView, *, silent_holder: bool
+    ) -> Alarm | None:
+        """Return the alarm for several primaries, or for one that may not serve; otherwise None."""
+        roles = {id: peer.role for id, peer in view.peers.items() if peer.responds}
+        roles[view.me] = role_states.role_of(state, view)
+        passing = sorted(id for id, role in roles.items() if role.passes)
+        barred = [id for id in passing if roles[id] is ServiceRole.BARRED]
+        if len(passing) > 1:
+            return _several_primaries(name, passing, barred, state.term.owner)
+        if barred or ServiceRole.STALE in roles.values():
+            text = (
+                f"{name}: the role check passes on {passing[0]}, but it may lack what was"
+                f" written to {state.term.owner or 'a different primary'}"
+            )
+            action = (
+                "Restore the later primary and demote this one, or accept its data with"
+                f" 'flip move {name} {passing[0]}'"
+            )
+            return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+        if passing and not silent_holder and (outdated := self._unchecked_holders(view)):
+            text = (
+                f"{name}: the role check passes on {passing[0]}, but {few(outdated)} serves it"
+                " with an outdated configuration, which has no role check"
+            )
+            action = f"Stop flip on {few(outdated)}, and upgrade or repair it"
+            return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+        return None
 
     def _silent_holders(self, name: str, view: RoleView) -> list[str]:
         holders = [id for id, peer in view.peers.items() if peer.holds]
@@ -205,8 +220,9 @@ class Roles:
         return sorted(id for id in holders if is_silent(roster[id].record, name))
 
     def _unchecked_holders(self, view: RoleView) -> list[str]:
+        """Return the outdated peers that serve a system without reporting a role."""
         peers = view.peers.items()
-        holders = [id for id, one in peers if one.holds and one.role is ServiceRole.UNKNOWN]
+        holders = [id for id, peer in peers if peer.holds and peer.role is ServiceRole.UNKNOWN]
         return [id for id in holders if id in self._cluster_view.ranks.behind()]
 
     def _view(self, name: str, *, voted_down: bool = False) -> RoleView:
@@ -246,8 +262,10 @@ class Roles:
         return {name: self._advance(name, view) for name, view in views.items()}
 
     def _advance(self, name: str, view: RoleView) -> RoleReport:
+        """Step a system's state machine and impose the result; return the report for peers."""
         before = self.states[name]
-        state = self.states[name] = role_states.step(before, view)
+        state = role_states.step(before, view)
+        self.states[name] = state
         if name not in self._config.me.systems:
             return RoleReport(ServiceRole.UNKNOWN, state.term)
         if state.since is not None and view.passes and not state.barred:
@@ -258,14 +276,14 @@ class Roles:
             self._note(name, "barred", text)
         elif before.barred and not state.barred:
             self._note(name, "unbarred", f"{name}: {view.me} is no longer barred")
-        why = _reason(state, view)
-        if why != self._eligibility.exclusions.get(Exclusion(name, ExclusionCause.BARRED)):
-            if why is None:
+        reason = _reason(state, view)
+        if reason != self._eligibility.exclusions.get(Exclusion(name, ExclusionCause.BARRED)):
+            if reason is None:
                 self._eligibility.remove(ExclusionCause.BARRED, name)
             else:
-                self._eligibility.add(ExclusionCause.BARRED, (name,), message=why)
+                self._eligibility.add(ExclusionCause.BARRED, (name,), message=reason)
         # A peer that returns looks eligible until it has learned of this term.
-        owns = state.term.owner == view.me and view.passes is not False and why is None
+        owns = state.term.owner == view.me and view.passes is not False and reason is None
         self._cluster_view.reserve(name, owns)
         return RoleReport(role_states.role_of(state, view), state.term)
 
@@ -284,7 +302,18 @@ class Roles:
         self._journal.note_event(kind, text, EventDetails(system))
 
 
+def _several_primaries(name: str, passing: list[str], barred: list[str], owner: str) -> Alarm:
+    text = f"{name}: the role check passes on more than one node: {few(passing)}"
+    if owner in passing:
+        text += f"; {owner} is the owner"
+    if barred:
+        text += f"; barred: {few(barred)}"
+    action = f"Demote all but the owner, or choose a different one with 'flip move {name} NODE'"
+    return Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
+
+
 def _probe(system: System | None) -> object:
+    """Return what a system's role check asks, for comparisons; None without one."""
     return system and system.role_check and system.role_check.probe
 
 

@@ -1,4 +1,8 @@
-"""The guard of an exclusive system that has VIPs, and a service or a fence."""
+"""The guard of an exclusive system that has VIPs, and a service or a fence.
+
+A guard releases resources when their lease expires, even if the daemon cannot. The kernel does that
+for VIPs, and the guard process for hooks and units, so such a system needs both.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +34,11 @@ class ServiceGuard:
         return run_with_service(call, self.process.run, self.kernel.run)
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
-        self.process.arm(
-            {point: one._replace(down=one.down.of_service) for point, one in deadlines.items()}
-        )
+        service_deadlines = {
+            point: deadline._replace(down=deadline.down.of_service)
+            for point, deadline in deadlines.items()
+        }
+        self.process.arm(service_deadlines)
         self.kernel.arm(deadlines)
 
     def disarm(self, points: Iterable[Point]) -> None:

@@ -38,7 +38,8 @@ from flip.wire.messages import Status
 HANDOVER_LIMIT = 1.0  # seconds for peers to take over
 LEAVE_MESSAGES = 3  # transmissions of the leave message, in case one is lost
 STEP = 0.02  # seconds between polls, and between leave messages
-FIRST_REPORT, REPORT_INTERVAL = 2.0, 10.0  # seconds until and between logs of what is awaited
+FIRST_REPORT = 2.0  # seconds until the first log of what is awaited
+REPORT_INTERVAL = 10.0  # seconds between later ones
 REMEDY = "fix the hook, or stop the resource yourself and run 'flip release SYSTEM DATUM --force'"
 
 _log = Logger()
@@ -59,7 +60,9 @@ class RetryPolicy(enum.Enum):
         """Return the seconds, from the start of a `down` that fails, in which it is retried."""
         if self is RetryPolicy.HOST_STOPPING:
             return timeout
-        return math.inf if exclusive and self is RetryPolicy.PERSIST else max(timeout, RETRY_WINDOW)
+        if exclusive and self is RetryPolicy.PERSIST:
+            return math.inf
+        return max(timeout, RETRY_WINDOW)
 
 
 class Release(NamedTuple):
@@ -82,18 +85,18 @@ def awaited_releases(
 
     :param began: when the node began to release.
     """
-    for name, one in reconciler.systems.items():
-        system = one.system
+    for name, system_reconciler in reconciler.systems.items():
+        system = system_reconciler.system
         window = policy.window(system.hook_timeout, exclusive=system.exclusive)
-        for datum, holding in one.holdings.items():
+        for datum, holding in system_reconciler.holdings.items():
             if holding.running is None and holding.phase is None:
                 continue
             failed = holding.phase is Phase.RELEASING and holding.failures > 0
             if window < math.inf or holding.phase is None:
                 if holding.running and now > max(began, holding.began) + _limit(system, holding):
-                    continue
+                    continue  # its hook is stuck
                 if failed and _retry_end(holding, now) > holding.failing_since + window:
-                    continue
+                    continue  # no retry would end in time
             event = "alive" if holding.running == "alive" else "down"
             yield Release(name, datum, event, holding.error if failed else None)
     yield from _orphans(reconciler, policy, began, now)
@@ -123,9 +126,11 @@ def _orphans(
     stuck = started is not None and now > max(began, started) + 2 * orphaned.TIMEOUT + STUCK
     for held in orphans.left():
         error = orphans.errors.get((held.system, held.datum))
-        one = reconciler.systems.get(held.system)
-        window = policy.window(RETRY_WINDOW, exclusive=one is not None and one.system.exclusive)
-        due = error is None or (now if started is None else started) <= began + window
+        system_reconciler = reconciler.systems.get(held.system)
+        exclusive = system_reconciler is not None and system_reconciler.system.exclusive
+        window = policy.window(RETRY_WINDOW, exclusive=exclusive)
+        attempt_began = now if started is None else started
+        due = error is None or attempt_began <= began + window
         if window == math.inf or (due and not stuck):
             yield Release(held.system, held.datum, "down", error)
 
@@ -133,12 +138,13 @@ def _orphans(
 def describe(releases: Iterable[Release]) -> list[str]:
     """Return one phrase for each system and kind of release, failing ones first."""
     alike = defaultdict[tuple[bool, str, str], list[Release]](list)
-    for one in releases:
-        alike[one.error is None, one.system, one.event].append(one)
+    for release in releases:
+        alike[release.error is None, release.system, release.event].append(release)
     phrases = []
-    for (_, system, event), found in sorted(alike.items()):
-        phrase = f"the {event} hook of {system}: {few([one.datum for one in found], NAMED)}"
-        if (error := found[0].error) is not None:
+    for (_, system, event), group in sorted(alike.items()):
+        data = [release.datum for release in group]
+        phrase = f"the {event} hook of {system}: {few(data, NAMED)}"
+        if (error := group[0].error) is not None:
             phrase += f", which fails ({error.removeprefix('down: ')})"
         phrases.append(phrase)
     return phrases
@@ -172,7 +178,7 @@ class Shutdown:
     @property
     def failing(self) -> bool:
         """True while the shutdown waits for the retry of a failed `down`."""
-        return any(one.error is not None for one in self._releases())
+        return any(release.error is not None for release in self._releases())
 
     async def release(self, why: Departure = Departure.SHUTDOWN) -> None:
         """Release everything; return when each `down` has succeeded or used up its time."""
@@ -182,11 +188,17 @@ class Shutdown:
             self._began = self._clock.seconds()
             reconciler.orphaned.retry()
             for system in reconciler.systems.values():
-                system.mark([id for id, one in system.holdings.items() if one.reset_backoff()])
+                holdings = system.holdings.items()
+                system.mark([datum for datum, holding in holdings if holding.reset_backoff()])
         published = reconciler.release_all()
-        await self._until(
-            lambda: not any(self._releases()) and (published.called or bool(reconciler.claims()))
-        )
+
+        def is_finished() -> bool:
+            if any(self._releases()):
+                return False
+            # Claims that remain now have used up their time, so `published` may never fire.
+            return published.called or bool(reconciler.claims())
+
+        await self._until(is_finished)
 
     async def leave(self, programs: Sequence[ProgramControl] = ()) -> bool:
         """Leave the cluster; return whether all resources were released.
@@ -227,7 +239,7 @@ class Shutdown:
         :param limit: the most seconds to wait for all of them.
         """
         self._programs = programs
-        await gatherResults([Deferred.fromCoroutine(one.stop(limit)) for one in programs])
+        await gatherResults([Deferred.fromCoroutine(program.stop(limit)) for program in programs])
 
     async def _announce_departure(self) -> None:
         self.left = True

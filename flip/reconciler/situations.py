@@ -1,4 +1,8 @@
-"""Builds the input of `flip.reconciler.decision` for each data point, and caches the steps."""
+"""Builds the input of `flip.reconciler.decision` for each data point, and caches the steps.
+
+`SystemReconciler` creates a `Situations` for each batch of decisions. Data points whose inputs are
+all equal share one decision, which keeps a system with thousands of them cheap.
+"""
 
 from __future__ import annotations
 
@@ -58,10 +62,12 @@ class Situations:
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
         planning = self.cluster_view.caretaking.may_acquire(name, datum)
-        claims = planning, *claimants, *claimants.values()
-        rivals = self._summaries.get(claims)
+        claims_key = planning, *claimants, *claimants.values()
+        rivals = self._summaries.get(claims_key)
         if rivals is None:
-            rivals = self._summaries[claims] = self._rivals(datum)
+            rivals = self._rivals(datum)
+            self._summaries[claims_key] = rivals
+        owner = placement.next_owner(datum)
         key = (  # every per-data-point input of `_situation`
             holding.phase,
             holding.started,
@@ -71,7 +77,7 @@ class Situations:
             holding.outdated is None,
             datum in placement.wanted,
             datum in placement.provisional,
-            owner := placement.next_owner(datum),
+            owner,
             claimants.get(owner) if owner else self._replaced(datum, holding),
             rivals,
             planning,
@@ -82,7 +88,8 @@ class Situations:
         step = self._steps.get(key)
         if step is None:
             situation = self._situation(datum, holding, rivals, permitted, checked)
-            step = self._steps[key] = decide(situation)
+            step = decide(situation)
+            self._steps[key] = step
         return step
 
     def ends_start(self, datum: str, holding: Holding) -> bool:
@@ -90,8 +97,8 @@ class Situations:
 
         The placement can briefly name a node that is still joining, and will wait for a failback.
         """
-        steps = (self.step(datum, one) for one in (holding, replace(holding, phase=Phase.HELD)))
-        return all(step is Step.RELEASE for step in steps)
+        once_held = replace(holding, phase=Phase.HELD)
+        return all(self.step(datum, state) is Step.RELEASE for state in (holding, once_held))
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""
@@ -137,14 +144,18 @@ class Situations:
     def _situation(
         self, datum: str, holding: Holding, rivals: RivalClaims, permitted: bool, checked: bool
     ) -> Situation:
+        """Collect the inputs of `decide`; `step` must have each in its cache key.
+
+        :param permitted: whether this node has the lease, or needs none.
+        :param checked: whether the check for concurrent claims is complete, or unnecessary.
+        """
         cluster_view = self.cluster_view
         placement = self.placement
         name = self.system.name
-        idle = holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
-        begins = idle and checks_conflicts(self.system)
+        may_conflict = _is_idle(holding) and checks_conflicts(self.system)
         assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
         hidden_rival = cluster_view.precedence.hidden_rival(name, datum, holding.phase)
-        loses_tie = begins and not (rivals.blocked or rivals.first)
+        loses_tie = may_conflict and not (rivals.blocked or rivals.first)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -156,23 +167,24 @@ class Situations:
             planning=cluster_view.caretaking.may_acquire(name, datum),
             ending=self.ending or self.excluded or (name, datum) in cluster_view.yielded,
             contested=rivals.contested,
-            blocked=rivals.blocked or (begins and rivals.contested),
+            blocked=rivals.blocked or (may_conflict and rivals.contested),
             served_elsewhere=rivals.served or hidden_rival is not HiddenRival.NONE,
             outranked=rivals.outranked or hidden_rival is HiddenRival.PREVAILING or loses_tie,
             outranking=rivals.outranking,
             heir_ready=self._is_heir_ready(datum, holding, assigned=assigned),
-            permitted=permitted and (checked or not begins),
+            permitted=permitted and (checked or not may_conflict),
         )
 
     def _is_heir_ready(self, datum: str, holding: Holding, *, assigned: bool) -> bool:
+        """Return whether the next owner is ready, so that this node may release a data point."""
         if self.system.type not in ONE_OWNER:
             return self._replaced(datum, holding)
-        heir = self.placement.next_owner(datum)
-        if heir is None or not self.cluster_view.ready(heir, self.system.name, datum):
+        next_owner = self.placement.next_owner(datum)
+        if next_owner is None or not self.cluster_view.ready(next_owner, self.system.name, datum):
             return False
         hands_over = holding.phase is Phase.HELD and not assigned
         precedence = self.cluster_view.precedence
-        if hands_over and precedence.delays_handover(self.system.name, datum, heir):
+        if hands_over and precedence.delays_handover(self.system.name, datum, next_owner):
             return False
         return not hands_over or self._voters_allow_handover
 
@@ -197,6 +209,11 @@ class Situations:
         """
         is_leftover = holding.phase in (Phase.UNSURE, Phase.RELEASING)
         return is_leftover and (self.ready or not holding.recorded)
+
+
+def _is_idle(holding: Holding) -> bool:
+    """Return whether a data point has no claim, or only one under which nothing has started."""
+    return holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
 
 
 def checks_conflicts(system: System) -> bool:

@@ -2,12 +2,15 @@
 
 A resource has at most one waiting job, which a change replaces, so no history is replayed. The
 reconciler never waits for these programs.
+
+A *release duty* is the stored obligation to run `on_release` for a resource. It records the
+program, so that it outlasts a crash and the removal of the system.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -63,7 +66,7 @@ class StateHooks:
         self._journal = journal
         self._held: Mapping[Resource, str] = ownership.held
         self._programs: dict[tuple[str, str], Hook] = {}  # by system and setting
-        self._duties = {(one.system, one.member): one for one in journal.release_duties}
+        self._duties = {(duty.system, duty.member): duty for duty in journal.release_duties}
         self._listing = NO_SYSTEMS
         self._resumed: StateHooksMemory | None = None
         self._queue = ProgramQueue[str](clock, runner, alarm, self, RULES)
@@ -107,29 +110,42 @@ class StateHooks:
         """
         self._configure(config, hooks)
         if complete or (adopted and self._resumed is not None):
-            for system, member, due, failures in self._resumed.calls if self._resumed else ():
-                self._mark([(system, member)], due - self._clock.seconds(), failures)
-            self._duties = {
-                key: duty
-                for key, duty in self._duties.items()
-                if key in self._held or self._queue.awaits(key)
-            }
-            self._journal.remember_release_duties(self._duties.values())
+            self._resume_calls()
         else:
             self._mark(self._duties, STARTUP_GRACE)
             self._mark(self._held)
-        failed = (
-            Job(system, (system, member), system, setting, member, error=error)
-            for system, setting, error, (member,), _ in self._journal.failures(RULES.alarm)
-            if setting == self._setting((system, member)) and self._program((system, member))
-        )
-        self._queue.resume([job for job in failed if self._queue.awaits(job.topic)], self._save)
+        failed = [job for job in self._recorded_failures() if self._queue.awaits(job.topic)]
+        self._queue.resume(failed, self._save)
+
+    def _recorded_failures(self) -> Iterator[_Job]:
+        """Yield the previous run's failed calls that would still report the present state."""
+        for system, setting, error, (member,), _ in self._journal.failures(RULES.alarm):
+            resource = system, member
+            if setting == self._setting(resource) and self._program(resource):
+                yield Job(system, resource, system, setting, member, error=error)
+
+    def _resume_calls(self) -> None:
+        """Queue the previous run's pending calls, and drop the duties that it has fulfilled."""
+        if self._resumed is not None:
+            for system, member, due, failures in self._resumed.calls:
+                self._mark([(system, member)], due - self._clock.seconds(), failures)
+        self._duties = {
+            resource: duty
+            for resource, duty in self._duties.items()
+            if resource in self._held or self._queue.awaits(resource)
+        }
+        self._journal.remember_release_duties(self._duties.values())
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply a new configuration; a new or replaced program receives the current state."""
         changed = self._configure(config, hooks)
         resources = self._duties.keys() | self._held.keys()
-        self._mark(sorted(one for one in resources if (one[0], self._setting(one)) in changed))
+        affected = (
+            (system, member)
+            for system, member in resources
+            if (system, self._setting((system, member))) in changed
+        )
+        self._mark(sorted(affected))
 
     def retry(self, system: str | None = None) -> bool:
         """Retry failed calls without further backoff; return whether there were any."""
@@ -139,12 +155,14 @@ class StateHooks:
 
     def abandon(self, system: str, datum: str) -> bool:
         """Stop retrying `on_release` for a data point; return whether it was failing."""
-        failing = [
-            resource
-            for resource in map(_resource, self._queue.failed.values())
-            if resource[0] == system and resource not in self._held
-            if (duty := self._duties.get(resource)) and datum in (duty.datum, duty.member)
-        ]
+        failing = []
+        for job in self._queue.failed.values():
+            resource = _resource(job)
+            if job.subject != system or resource in self._held:
+                continue
+            duty = self._duties.get(resource)
+            if duty is not None and datum in (duty.datum, duty.member):
+                failing.append(resource)
         self._queue.discard(failing)
         self._discharge(failing)
         return bool(failing)
@@ -174,8 +192,8 @@ class StateHooks:
     def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
         """Select the members for one call: new changes first, and of those the releases."""
         system = ready[0].subject
-        held = (one for one in map(_resource, ready) if one in self._held)
-        self._owe(system, {one[1]: self._held[one] for one in held})
+        held = (job for job in ready if _resource(job) in self._held)
+        self._owe(system, {job.item: self._held[_resource(job)] for job in held})
         if without_program := [job for job in ready if not self._program(_resource(job))]:
             return without_program, ()
         fresh = [job for job in ready if not job.failures]
@@ -195,9 +213,16 @@ class StateHooks:
             )
         # A member that changed during the call has a new job, and needs another call.
         done = (_resource(job) for job in jobs if not job.error)
-        self._discharge([one for one in done if not self._queue.awaits(one)])
-        if released := {identity(job.item) for job in called if job.state == RELEASE}:
-            self._mark([one for one in self._held if identity(one[1]) in released])
+        self._discharge([resource for resource in done if not self._queue.awaits(resource)])
+        self._repeat_undone(called)
+
+    def _repeat_undone(self, called: Sequence[_Job]) -> None:
+        """Call `on_acquire` again for each held resource that was released under any name."""
+        released = {identity(job.item) for job in called if job.state == RELEASE}
+        if released:
+            self._mark(
+                [(system, member) for system, member in self._held if identity(member) in released]
+            )
 
     def describe(self, jobs: Sequence[_Job]) -> str:
         """Name a call by its system, setting and members."""
@@ -214,33 +239,40 @@ class StateHooks:
         before = self._programs
         self._programs = {
             (system, setting): hook
-            for system, found in hooks.items()
-            for setting, hook in found.items()
+            for system, system_hooks in hooks.items()
+            for setting, hook in system_hooks.items()
             if setting in (ACQUIRE, RELEASE)
         }
-        self._listing = listing = ResourceListing.of(config) if self._in_use else NO_SYSTEMS
+        self._listing = ResourceListing.of(config) if self._in_use else NO_SYSTEMS
         changed = {key for key, _ in before.items() ^ self._programs.items()}
         for system in hooks:
             if (system, RELEASE) in changed:
-                # A resource that is still held under its former name is not reported as released.
-                moving = {identity(one) for at, one in self._held if listing.departed(at, (one,))}
-                data = {
-                    one.member: one.datum for one in self._duties.values() if one.system == system
-                }
-                data |= {
-                    member: point.id
-                    for point in config.systems[system].points.values()
-                    for member in point.members
-                    if (system, member) in self._held or identity(member) not in moving
-                }
-                self._owe(system, data)
+                self._owe(system, self._members_to_release(config, system))
         return changed
+
+    def _members_to_release(self, config: Config, system: str) -> dict[str, str]:
+        """Return the members for which a system's new `on_release` must run, with data points."""
+        # A resource that is still held under its former name is not reported as released.
+        moving = {
+            identity(member)
+            for former_system, member in self._held
+            if self._listing.departed(former_system, (member,))
+        }
+        owed = {duty.member: duty.datum for duty in self._duties.values() if duty.system == system}
+        configured = {
+            member: point.id
+            for point in config.systems[system].points.values()
+            for member in point.members
+            if (system, member) in self._held or identity(member) not in moving
+        }
+        return owed | configured
 
     @property
     def _in_use(self) -> bool:
         return bool(self._programs or self._duties or not self.idle)
 
     def _setting(self, resource: Resource) -> str:
+        """Return the name of the hook that reports a resource's present state."""
         return ACQUIRE if resource in self._held else RELEASE
 
     def _program(self, resource: Resource) -> Hook | None:
@@ -250,24 +282,38 @@ class StateHooks:
         return Hook.of_record(duty.program) if duty else None
 
     def _changed(self, system: str, members: Sequence[str]) -> None:
+        """Queue calls for members that were acquired or lost; kill an obsolete `on_acquire`."""
         if not self._in_use:
             return
         resources = [(system, member) for member in members]
         self._mark(resources)
-        lost = (self._queue.runs(one) for one in resources if one not in self._held)
-        if any(job is not None and job.state == ACQUIRE for job in lost):
+        running_for_lost = (
+            self._queue.runs(resource) for resource in resources if resource not in self._held
+        )
+        if any(job is not None and job.state == ACQUIRE for job in running_for_lost):
             # If it finished after the next owner's call, it would draw the traffic back here.
             self._mark(_resource(job) for job in self._queue.running if job.subject == system)
             self._queue.kill(system)
 
     def _mark(self, resources: Iterable[Resource], delay: float = 0.0, failures: int = 0) -> None:
+        """Queue a call that reports the present state of each resource."""
         due = self._clock.seconds() + delay
         self._queue.add(
-            Job(one[0], one, one[0], self._setting(one), one[1], due, failures, final=True)
-            for one in resources
+            Job(
+                lane=system,
+                topic=(system, member),
+                subject=system,
+                state=self._setting((system, member)),
+                item=member,
+                due=due,
+                failures=failures,
+                final=True,
+            )
+            for system, member in resources
         )
 
     def _batch(self, fresh: Sequence[_Job]) -> list[_Job]:
+        """Select the jobs for one call: releases first, with one program, and up to a size."""
         first = min(fresh, key=lambda job: job.state == ACQUIRE)
         kind = (first.state, self._program(_resource(first)))
         size = 0
@@ -304,7 +350,10 @@ class StateHooks:
         self._journal.remember_failures(RULES.alarm, records)
 
     def _owe(self, system: str, data: Mapping[str, str]) -> None:
-        """Persist that these members need `on_release`, even if the configuration drops them."""
+        """Persist that these members need `on_release`, even if the configuration drops them.
+
+        :param data: the data point of each member.
+        """
         program = self._programs.get((system, RELEASE))
         if program is not None:
             for member, datum in data.items():

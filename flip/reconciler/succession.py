@@ -5,6 +5,9 @@ claim therefore does not conflict with that of the node which is still releasing
 
 When a system becomes replicated, new replicas wait too, because an owner that has yet to apply the
 change would yield to them (R7).
+
+A *slot* is a resource together with the system and data point that have it. A change that moves a
+resource *loses* one slot and *gains* a different one.
 """
 
 from __future__ import annotations
@@ -36,8 +39,8 @@ class Succession:
         self._touched: set[Point] = set()  # former data points whose claims have changed
         self._peers: object = None  # their state at the last examination; None forces a full one
         self._replicating: set[str] = set()  # until no peer runs an earlier configuration
-        self._informed = False  # of the changes that preceded this run
-        self._examined: int | None = None  # the version of the cluster view
+        self._informed = False  # whether the changes that preceded this run have been inferred
+        self._examined: int | None = None  # the version of the cluster view at the last `mark`
         cluster_view.add_obstacle(self._obstacle, self._blocked.concerns)
         cluster_view.on_claims_changed(self._claims_changed)
         cluster_view.add_obstacle(self._sole_owner, self._replicating.__contains__, always=True)
@@ -52,7 +55,8 @@ class Succession:
         for name in before.systems.keys() & self._systems.keys():
             if before.systems[name].type in ONE_OWNER and not self._systems[name].single_owner:
                 self._replicating.add(name)
-        self._examined = self._peers = None
+        self._examined = None
+        self._peers = None
 
     def mark(self) -> None:
         """Queue the data points that are no longer blocked; call after the initial sync."""
@@ -93,7 +97,7 @@ class Succession:
         self._lost = {slot for slot in self._lost if any(self._holders(slot))}
         self._lost_in = {}
         for slot in self._lost:
-            self._lost_in.setdefault(slot[1:], []).append(slot)
+            self._lost_in.setdefault((slot.system, slot.datum), []).append(slot)
         return list(self._blocked)
 
     def _infer(self) -> None:
@@ -109,15 +113,16 @@ class Succession:
         }
         if lost:
             self._lost |= lost
-            self._block(one for system in systems.values() for one in slots(system))
+            self._block(slot for system in systems.values() for slot in slots(system))
 
     def _block(self, gained: Iterable[ResourceSlot]) -> None:
-        former: dict[str, list[ResourceSlot]] = {}
-        for one in self._lost:
-            former.setdefault(one.resource, []).append(one)
-        for one in sorted(gained):
-            for slot in former.get(one.resource, ()):
-                self._blocked.add(one[1:], slot)
+        """Make the data point of each gained slot wait for the lost slots with its resource."""
+        lost_by_resource: dict[str, list[ResourceSlot]] = {}
+        for former in self._lost:
+            lost_by_resource.setdefault(former.resource, []).append(former)
+        for slot in sorted(gained):
+            for former in lost_by_resource.get(slot.resource, ()):
+                self._blocked.add((slot.system, slot.datum), former)
 
     def _awaited(self, system: str, datum: str) -> Iterator[tuple[str, ResourceSlot]]:
         """Yield each peer that may have a resource of a data point, with its former slot."""
@@ -134,8 +139,11 @@ class Succession:
         return None
 
     def _sole_owner(self, system: str, datum: str) -> str | None:
+        """Return why a new replica waits for a peer that still runs an earlier configuration."""
+        if system not in self._replicating:
+            return None
         view = self._cluster_view
-        for id in view.present_claimants(system, datum) if system in self._replicating else ():
+        for id in view.present_claimants(system, datum):
             if id in view.ranks.differing():
                 return f"{id} must first apply the configuration"
         return None

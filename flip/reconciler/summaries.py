@@ -33,11 +33,11 @@ def unchanged_data(config: Config, name: str, newer: SystemSummary) -> frozenset
     """Return the data points of a system to which both configurations give the same settings."""
     if config.id not in newer.servers or name not in config.me.systems:
         return frozenset()
-    own = _summarize_system(config, config.systems[name], config.id, ())
+    own_summary = _summarize_system(config, config.systems[name], config.id, ())
     return frozenset(
         datum
-        for datum in set(own.data).intersection(newer.data)
-        if own.settings_of(datum) == newer.settings_of(datum) != BLOCKED
+        for datum in set(own_summary.data).intersection(newer.data)
+        if own_summary.settings_of(datum) == newer.settings_of(datum) != BLOCKED
     )
 
 

@@ -2,6 +2,9 @@
 
 A node may be outdated because TCP does not work, so a summary travels in datagrams, one part per
 request. It also has the data lists that a node needs to read the sender's claims.
+
+A *summary* has a hash of the settings of each data point (`flip.reconciler.summaries`). From it, an
+outdated node learns which data points the newest configuration leaves unchanged.
 """
 
 from __future__ import annotations
@@ -72,6 +75,7 @@ class SummarySender:
         self._protocol.send(sender, SummaryPart(0, 0, request.nonce, checksum, len(content), part))
 
     def _summary_for(self, id: str, config: Config) -> _Encoded:
+        """Return the summary for a peer; servers with the same overrides share one."""
         blocked = self._awaited()
         if config is not self._summarized or blocked != self._blocked:
             self._summarized = config
@@ -182,6 +186,7 @@ class SummaryFetcher:
         self._request()
 
     def _request(self) -> None:
+        """Request the next part, and repeat that until it arrives or `TRIES` are used up."""
         transfer = self._transfer
         if transfer is None:
             return
@@ -210,6 +215,7 @@ class SummaryFetcher:
             self._append(transfer, part)
 
     def _is_known(self, sender: str, part: SummaryPart) -> bool:
+        """Return whether this node has the summary already, and can read the sender's claims."""
         same = part.checksum == self._checksum and self._newest.received is not None
         return same and not self._roster[sender].missing
 
@@ -230,6 +236,7 @@ class SummaryFetcher:
             self._end(transfer)
 
     def _deliver(self, transfer: _Transfer, summary: ConfigSummary) -> None:
+        """Pass the newest summary to the cluster view, and any data lists to the roster."""
         ranks = self._cluster_view.ranks
         is_newest = (summary.config_version, summary.config_digest) == ranks.highest()
         if is_newest and ranks.highest() > ranks.own:

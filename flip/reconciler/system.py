@@ -2,6 +2,9 @@
 
 Reconciliation is level-triggered: events only mark data points. `consider` compares placement and
 claims, and takes the next step from `flip.reconciler.decision`, one hook at a time per data point.
+
+To *mark* a data point is to queue it for a decision. In each pass, `Reconciler` calls `update`,
+then `consider`, then publishes the claims, and only then calls `run_hooks`.
 """
 
 from __future__ import annotations
@@ -85,8 +88,12 @@ class SystemReconciler:
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
-        self.acting = self.ending = self.has_quorum = self._releases = self._excluded = False
-        self._ready = False
+        self.acting = False
+        self.ending = False
+        self.has_quorum = False
+        self._releases = False  # the placement or R7 makes this node release everything
+        self._excluded = False  # this node must not serve, even without a next owner
+        self._ready = False  # like `acting`, but regardless of its health and the placement
         self.dropped: list[str] = []
         self.overlapped: set[str] = set()
         self._resource_table = resource_table
@@ -123,7 +130,7 @@ class SystemReconciler:
     def switch(self, config: Config, hooks: Mapping[str, Hook], *, leaving: bool = False) -> None:
         """Apply a new configuration; running hooks continue."""
         system = config.systems[self.system.name]
-        shared = not self.single_owner
+        was_replicated = not self.single_owner
         if (system, hooks) != (self.system, self._resource_table.hooks):
             repaired = hooks["down"].runnable and not self.hooks["down"].runnable
             self._configure(system)
@@ -132,7 +139,7 @@ class SystemReconciler:
                 self._postpone_releases()
             self._verifier.switch()
             self.quarantine.switch()
-            if shared and self.single_owner:
+            if was_replicated and self.single_owner:
                 self.announce(self.claims())  # peers held these too, and may have released (R6)
         self.placement.switch(config)
         self.mark_all()
@@ -206,7 +213,9 @@ class SystemReconciler:
 
     def remember(self, recorded: Sequence[Held], *, complete: bool, adopt: bool = False) -> None:
         """Claim what a previous run may have left (R4, R9), and start verification."""
-        complete &= not self.system.exclusive or (adopt and not recorded)  # else it releases first
+        if self.system.exclusive:
+            # It releases every data point first, unless a graceful restart has left no record.
+            complete = complete and adopt and not recorded
         self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
 
@@ -217,16 +226,27 @@ class SystemReconciler:
         """
         self._mark_own(self.placement.update())
         self._conflict_check.observe(self.system.name, self.placement)
-        before = self._ready, self.acting, self.ending, self._releases, self._excluded
+        before = self._gates
         # This node's health must be known, and reflected in the placement.
-        known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
+        health_known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
         keeps = self._cluster_view.keeps_unconfirmed(self.system.name)
         self._ready = readiness.open
-        self.acting = self._ready and (known or keeps)
+        self.acting = self._ready and (health_known or keeps)
         self.has_quorum = readiness.has_quorum
         self._excluded = state is EligibilityState.EXCLUDED
         gives_way = self._cluster_view.precedence.yields_system(self.system.name)
         self._releases = (self.placement.candidates.releases or gives_way) and not self._excluded
+        self._update_ending(readiness)
+        if self._gates != before:
+            self.mark_all()
+
+    @property
+    def _gates(self) -> tuple[bool, ...]:
+        """The flags on which the decisions for all data points depend."""
+        return self._ready, self.acting, self.ending, self._releases, self._excluded
+
+    def _update_ending(self, readiness: Readiness) -> None:
+        """Update whether this node releases everything, because it is isolated or leaving."""
         isolated = readiness.isolated and self.system.on_isolation == "release"
         if isolated and not self.ending:
             text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"
@@ -235,8 +255,6 @@ class SystemReconciler:
         self.ending = isolated or readiness.leaves(self.system.name)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
-        if (self._ready, self.acting, self.ending, self._releases, self._excluded) != before:
-            self.mark_all()
 
     def mark(self, data: Iterable[str]) -> None:
         """Queue data points whose situation may have changed."""
@@ -248,10 +266,17 @@ class SystemReconciler:
         self._mark_own(data)
 
     def _mark_own(self, data: Iterable[str]) -> None:
+        """Mark those of the data points that this node wants or has state for."""
         wanted = self.wanted
         provisional = self.placement.provisional
         holdings = self.holdings
-        self.mark([one for one in data if one in wanted or one in provisional or one in holdings])
+        self.mark(
+            [
+                datum
+                for datum in data
+                if datum in wanted or datum in provisional or datum in holdings
+            ]
+        )
 
     def mark_all(self) -> None:
         """Queue every data point that this node wants or has state for."""
@@ -285,9 +310,11 @@ class SystemReconciler:
         """Return whether this system is paused, and the service of a held data point is down."""
         table = self._resource_table
         held = [datum for datum, phase in self.claims().items() if phase is Phase.HELD]
+        if not table.paused:
+            return False
         calls = [
             call
-            for datum in (held if table.paused else ())
+            for datum in held
             for call, _ in table.verifications(datum, despite_pause=True)
             if not call.hook.provided
         ]
@@ -350,7 +377,7 @@ class SystemReconciler:
     def retry(self) -> None:
         """Clear all failures, end the quarantine, and retry immediately."""
         self.quarantine.reset()
-        self.mark([datum for datum, one in self.holdings.items() if one.reset_backoff()])
+        self.mark([datum for datum, holding in self.holdings.items() if holding.reset_backoff()])
 
     def force_release(self, datum: str) -> None:
         """Drop the claim on a data point that is being released, although `down` fails.
@@ -374,8 +401,12 @@ class SystemReconciler:
         if paced and self._hook_queue.full:
             return
         now = self._situations()
-        for known, data in groupby(self._due.take(ask=not paced), self.holdings.__contains__):
-            (self._consider_known if known else self._consider_new)(data, now)
+        due = self._due.take(ask=not paced)
+        for has_state, data in groupby(due, self.holdings.__contains__):
+            if has_state:
+                self._consider_known(data, now)
+            else:
+                self._consider_new(data, now)
 
     @property
     def _paced(self) -> bool:
@@ -390,7 +421,11 @@ class SystemReconciler:
         waiting = self.overlapped if self.system.units else ()
         # A data point that is neither wanted nor present needs no decision, so it is seldom marked.
         # In a large cluster, that is most of them.
-        due = [one for one in data if (one in wanted or one in provisional) and one not in waiting]
+        due = [
+            datum
+            for datum in data
+            if (datum in wanted or datum in provisional) and datum not in waiting
+        ]
         for step, run in groupby(due, lambda datum: now.step(datum, blank)):
             if step not in CLAIMING:
                 continue
@@ -403,6 +438,7 @@ class SystemReconciler:
                     self._ask(datum)
 
     def _consider_known(self, data: Iterable[str], now: Situations) -> None:
+        """Decide on data points that have local state, whether or not a hook is running."""
         holdings = self.holdings
         for datum in data:
             holding = holdings[datum]
@@ -425,22 +461,17 @@ class SystemReconciler:
             self._verifier.end(datum)  # this marks the data point again
 
     def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
+        """Take the next step for a data point that has no hook running."""
         if datum in self.overlapped and self.system.units and not holding.recorded:
-            return
+            return  # only the `down` of its former name knows what must stop first
         step = now.step(datum, holding)
         runnable = now.equipped or holding.outdated is not None
         table = self._resource_table
         if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):
-            step = Step.WITHDRAW
+            step = Step.WITHDRAW  # `down` could remove the VIP of a peer on this host
             holding.defer_cleanup()
         if step in CLAIMING:
-            if holding.phase is not Phase.TAKING:
-                table.claim(datum, holding, Phase.TAKING)
-                holding.date_claim(self._clock.seconds())
-            if step is Step.ASK:
-                self._ask(datum)
-            if step is Step.TAKE and holding.retry is None:
-                self._hook_queue.add(datum, HookPriority.ALIVE)
+            self._acquire(datum, holding, step)
         elif step is Step.RELEASE:
             self._release(datum, holding)
         elif step is Step.WITHDRAW:
@@ -450,6 +481,16 @@ class SystemReconciler:
             self._hook_queue.add(datum, HookPriority.ALIVE)
         elif runnable and now.cleanable(datum, holding, table) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
+
+    def _acquire(self, datum: str, holding: Holding, step: Step) -> None:
+        """Take one of the `CLAIMING` steps."""
+        if holding.phase is not Phase.TAKING:
+            self._resource_table.claim(datum, holding, Phase.TAKING)
+            holding.date_claim(self._clock.seconds())
+        if step is Step.ASK:
+            self._ask(datum)
+        if step is Step.TAKE and holding.retry is None:
+            self._hook_queue.add(datum, HookPriority.ALIVE)
 
     def _ask(self, datum: str) -> None:
         """Request the lease of a claimed data point, or consult its potential rivals."""
@@ -475,6 +516,7 @@ class SystemReconciler:
         )
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
+        """Return whether `alive` is due again for a held data point, and may run now."""
         if not holding.again or holding.phase is not Phase.HELD:
             return False
         if self._resource_table.paused and starts_service(self.system):
@@ -485,11 +527,12 @@ class SystemReconciler:
         return self.acting or keeps or holding.error is not None
 
     def _release(self, datum: str, holding: Holding) -> None:
+        """Claim a data point as releasing, and queue its `down`."""
         if holding.phase is not Phase.RELEASING:
             self._resource_table.claim(datum, holding, Phase.RELEASING)
         if self.single_owner and self._resource_table.cannot_release(holding):
             peers = self._cluster_view.present_claimants(self.system.name, datum)
-            if Phase.HELD in peers.values():
+            if Phase.HELD in peers.values():  # the claim could only block later handovers
                 self._resource_table.supersede(datum)
                 self._permit.relinquish(datum)
         if holding.phase is not None and holding.retry is None:
@@ -498,6 +541,7 @@ class SystemReconciler:
             self._hook_queue.add(datum, HookPriority.LAPSED if lapsed else urgency)
 
     def _drop(self, datum: str, holding: Holding) -> None:
+        """Drop a claim that was released or withdrawn, and what was requested for it."""
         holding.stop_waiting()
         self._resource_table.drop(datum)
         self._permit.relinquish(datum)
@@ -506,6 +550,17 @@ class SystemReconciler:
 
     def run_hooks(self) -> None:
         """Start the queued hooks that may run now; their claims must already be published."""
+        self._start_queued()
+        if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks
+            self._due.ask()
+        self._backlog.advance()
+        if not self._hook_queue.outstanding:
+            more = bool(self._due) or self._resource_table.held < len(self.wanted)
+            self._attempts.hook_log.idle(more=more)
+        self._verifier.run_hooks()
+
+    def _start_queued(self) -> None:
+        """Start `alive` and `down` hooks; those of the provider as one batch, where possible."""
         together: list[Job] = []
         unrecorded: list[str] = []
         now = self._situations()
@@ -520,7 +575,7 @@ class SystemReconciler:
             if event is None:
                 self.mark((datum,))
             elif event == "alive" and self._journal.is_recording(self.system.name, datum):
-                unrecorded.append(datum)
+                unrecorded.append(datum)  # `alive` waits until its claim is written
             elif provided and holding.outdated is None and holding.error is None:
                 together.append((event, datum, holding))
             else:
@@ -529,20 +584,12 @@ class SystemReconciler:
             self._journal.progressed().addCallback(lambda _: self.mark(unrecorded))
         if together:
             self._begin(self._run_together(together), len(together))
-        if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks
-            self._due.ask()
-        self._backlog.advance()
-        if not self._hook_queue.outstanding:
-            more = bool(self._due) or self._resource_table.held < len(self.wanted)
-            self._attempts.hook_log.idle(more=more)
-        self._verifier.run_hooks()
 
     def _event(self, datum: str, holding: Holding, now: Situations) -> str | None:
         """Return the hook event that is needed now, which may differ from the one queued."""
         step = now.step(datum, holding)
-        if (step is Step.TAKE and holding.phase is Phase.TAKING) or (
-            step is Step.REST and self._announcing(datum, holding)
-        ):
+        acquires = step is Step.TAKE and holding.phase is Phase.TAKING
+        if acquires or (step is Step.REST and self._announcing(datum, holding)):
             return "alive"
         releases = step is Step.RELEASE and holding.phase is Phase.RELEASING
         if releases or now.cleanable(datum, holding, self._resource_table):
@@ -550,11 +597,16 @@ class SystemReconciler:
         return None
 
     async def _run(self, event: str, datum: str, holding: Holding) -> None:
-        take = self._verifier.keep if self._verifier.may_be_kept(holding) else self._attempts.alive
-        end = await (take if event == "alive" else self._attempts.down)(datum, holding)
-        self._ended([end], [(event, datum, holding)])
+        if event != "alive":
+            outcome = await self._attempts.down(datum, holding)
+        elif self._verifier.may_be_kept(holding):
+            outcome = await self._verifier.keep(datum, holding)
+        else:
+            outcome = await self._attempts.alive(datum, holding)
+        self._ended([outcome], [(event, datum, holding)])
 
     async def _run_together(self, jobs: Sequence[Job]) -> None:
+        """Run a batch of the provider's hooks; recording mere acquisitions may wait."""
         self._backlog.running += 1
         try:
             batch = await self._attempts.provide(jobs)
@@ -566,42 +618,51 @@ class SystemReconciler:
             self._ended(batch.record(), jobs)
 
     def _begin(self, hooks: Coroutine[Any, Any, None], count: int) -> None:
+        """Start a coroutine that runs `count` hooks, and occupy their slots until it ends."""
         ended = Deferred.fromCoroutine(hooks)
-        ended.addErrback(lambda why: _log.failure("unexpected error handling a hook result", why))
+        ended.addErrback(
+            lambda failure: _log.failure("unexpected error handling a hook result", failure)
+        )
         self._hook_queue.begun(ended, count)
 
-    def _ended(self, ends: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
+    def _ended(self, outcomes: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
         """Record hook results, and mark the data points that need a new decision."""
         gone = []
         due = []
-        for end, (_, datum, holding) in zip(ends, jobs, strict=True):
-            if end is AttemptResult.HELD and holding.phase is Phase.TAKING:
-                if holding.begun:  # otherwise a verification has found it active
-                    self.starts.add(datum, repair=False)
-                self._resource_table.hold(datum)
-                self.quarantine.given_up.pop(datum, None)
-            elif end is AttemptResult.HELD and holding.phase is Phase.HELD:
-                if holding.lost or holding.repair is not ServiceRepair.NONE:
-                    self.starts.add(datum, repair=True)
-                    self.quarantine.repaired(datum)
-                self._resource_table.announced(datum)
-            elif end is AttemptResult.GONE:
+        for outcome, (_, datum, holding) in zip(outcomes, jobs, strict=True):
+            if outcome is AttemptResult.HELD:
+                self._became_active(datum, holding)
+            elif outcome is AttemptResult.GONE:
                 gone.append(datum)
                 self._drop(datum, holding)
-            elif end is AttemptResult.FAILED:
+            elif outcome is AttemptResult.FAILED:
                 self.postpone(datum, holding, pause(holding.failures))
             # A successful `alive` needs no new decision unless something changed while it ran.
-            if end is not AttemptResult.HELD or holding.overtaken or holding.again:
+            if outcome is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
         if not self.system.runs_programs:
             self._handover.begin(self._awaited(gone))
         self._mark_own(due)
+
+    def _became_active(self, datum: str, holding: Holding) -> None:
+        """Record the success of an acquisition, a re-announcement or a repair."""
+        if holding.phase is Phase.TAKING:
+            if holding.begun:  # otherwise a verification has found it active
+                self.starts.add(datum, repair=False)
+            self._resource_table.hold(datum)
+            self.quarantine.given_up.pop(datum, None)
+        elif holding.phase is Phase.HELD:
+            if holding.lost or holding.repair is not ServiceRepair.NONE:
+                self.starts.add(datum, repair=True)
+                self.quarantine.repaired(datum)
+            self._resource_table.announced(datum)
 
     def _awaited(self, released: Iterable[str]) -> list[str]:
         """Return the unserved data points whose next owner is ready to acquire them."""
         data = [datum for datum in released if not self._is_served(datum)]
         next_owner = self.placement.next_owner
         name = self.system.name
+        # One data point per next owner is enough to tell whether that is ready.
         samples = {id: datum for datum in data if (id := next_owner(datum)) is not None}
         ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
         return [datum for datum in data if next_owner(datum) in ready]

@@ -97,7 +97,7 @@ class Verification:
         self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
         self._round = _Round.NONE
         self._early: dict[str, Holding] = {}  # the running early verifications
-        self._gone = 0
+        self._gone = 0  # the data points that were found missing since the last summary
         self._hook_queue = HookQueue(
             clock,
             scheduler,
@@ -136,6 +136,7 @@ class Verification:
 
     @property
     def _in_bulk(self) -> bool:
+        """True if the provider's VIPs are all that is verified, so that many run at once."""
         return self._resource_table.system.provider is not None and not self._verifies_service
 
     def _stuck_after(self) -> float | None:
@@ -194,6 +195,7 @@ class Verification:
         return AttemptResult.HELD
 
     def _begin_round(self) -> None:
+        """Queue the held data points for a periodic round, unless a round is running."""
         if self._round is _Round.EARLY:
             self._round = _Round.YIELDING
             self._scheduler.ask()
@@ -219,6 +221,7 @@ class Verification:
             self._scheduler.ask()
 
     def _continue_round(self) -> None:
+        """Start the next verifications of the present round, and end it after the last."""
         yielding = self._round is _Round.YIELDING
         for datum, verified in list(self._early.items()):
             if yielding or verified.again:
@@ -266,7 +269,8 @@ class Verification:
             holding.forget_loss()
             return True
         call, repair, failure = outcome
-        unanswered = repair is ServiceRepair.START and failure.killed  # see `units.check`
+        # The check of the units is killed if systemd does not answer, which proves nothing.
+        unanswered = repair is ServiceRepair.START and failure.killed
         if unanswered or _is_between_runs(call, failure) or self._tolerates(holding, repair):
             return None
         holding.need_repair(repair)
@@ -296,7 +300,8 @@ class Verification:
         cut_short = False
         while remaining and failure is None and not cut_short:
             call, repair = remaining.popleft()
-            running = self._running[datum] = attempt(self._runner, call)
+            running = attempt(self._runner, call)
+            self._running[datum] = running
             result = await running
             cancelled = self._running.pop(datum, None) is None
             cut_short = cancelled or (
@@ -307,9 +312,9 @@ class Verification:
                 failure = None  # `verify` decides
         holding.end_check()
         self._due.mark((datum,))
-        if failure is None and remaining:
-            return None
         if failure is None:
+            if remaining:
+                return None
             holding.forget_misses()
             self.starts.passed(datum, began)
             return True

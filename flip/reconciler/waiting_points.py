@@ -1,4 +1,8 @@
-"""An index of the data points that wait for releases from an earlier configuration."""
+"""An index of the data points that wait for releases from an earlier configuration.
+
+`Overlap` and `Succession` each have one. A *former* is what a data point waits for: a data point or
+a resource slot of the earlier configuration.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ class WaitingPoints(Generic[Former]):
         if point not in self._formers:
             self._formers[point] = {}
             self._positions[point] = next(self._next_position)
-            self._per_system[point[0]] += 1
+            system, _ = point
+            self._per_system[system] += 1
         self._formers[point][former] = None
         self._dependents.setdefault(former, set()).add(point)
 
@@ -41,7 +46,8 @@ class WaitingPoints(Generic[Former]):
             if not self._dependents[former]:
                 del self._dependents[former]
         del self._positions[point]
-        self._per_system[point[0]] -= 1
+        system, _ = point
+        self._per_system[system] -= 1
 
     def concerns(self, system: str) -> bool:
         """Return whether any data point of a system waits."""
