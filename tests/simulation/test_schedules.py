@@ -51,10 +51,14 @@ class RegressionTests(SynchronousTestCase):
     """One generated test per file of tests/schedules, and per rule in `DIRECTED`."""
 
     def replay(self, path: Path) -> None:
-        """Check that a schedule passes with its rule and violates an invariant without it."""
+        """Check that a schedule violates an invariant without its rule, or passes if it has none.
+
+        `tests.cluster.test_saved_schedules` plays it with its rule.
+        """
         schedule = Schedule.load(path)
-        assert_that(broken(schedule), equal_to(None))
-        if schedule.rule is not None:
+        if schedule.rule is None:
+            assert_that(broken(schedule), equal_to(None))
+        else:
             with switched_off(schedule.rule):
                 assert_that(broken(schedule), is_not(equal_to(None)))
         # Nodes log a violation as a failed hook or a failed shutdown.
@@ -350,7 +354,7 @@ for _path in FILES:
     _add(RegressionTests, "replay", _path, _path.stem)
 for _rule in DIRECTED:
     _add(RegressionTests, "direct", _rule, f"without_{_rule}")
-for _begin, _count in ((0, SAMPLE), (CHANGING, SAMPLE // 4), (PENALTIES, 8)):
+for _begin, _count in ((0, SAMPLE), (CHANGING, SAMPLE // 4), (PENALTIES, SAMPLE // 25)):
     for _first in range(_begin, _begin + _count, CHUNK):
         _seeds = range(_first, min(_first + CHUNK, _begin + _count))
         _add(RandomTests, "sample", _seeds, f"sample_from_{_first}")
