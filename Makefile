@@ -36,14 +36,14 @@ test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS proce
 	FLIP_TEST_SAMPLES=small PYTHONHASHSEED=0 PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
-	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite; \
+	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite LAN_OUTPUT='> $(LAN_TEMP).log 2>&1'; \
 		status=$$?; cat $(LAN_TEMP).log; exit $$status
 
 slow-suite:
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
 
 lan-suite:
-	PYTHONPATH=. $(BIN)/trial --temp-directory=$(LAN_TEMP) tests.suites.lan > $(LAN_TEMP).log 2>&1
+	PYTHONPATH=. $(BIN)/trial --temp-directory=$(LAN_TEMP) tests.suites.lan $(LAN_OUTPUT)
 
 test-all: $(STAMP)  ## all tests
 	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests
