@@ -151,3 +151,22 @@ class PlanTests(CommandLineCase):
         self.start(1)
         for scenarios in (None, "n0", ["n0"], [[1]], [[]] * 4):
             self.assertRaises(RequestRefused, self.request, "n2", "plan", scenarios=scenarios)
+
+    def test_witness_gives_the_survivor_of_a_pair_its_quorum(self):
+        self.launch(larger(2, 2, witness={"ping": ["10.0.9.9"]}))
+        self.patch(committed, "answering_sockets", lambda: [Path("n1")])
+        assert_that(self.text("--down n0 --file-only"), not_(contains_string("quorum")))
+        self.expect_truth("n0", n1=["d1", "d0"])
+
+    def test_standby_database_gets_nothing(self):
+        self.start(1, type="failover", check={"run": "a", "role": True})
+        assert_that(self.text("--down n0"), contains_string("no node would serve d0"))
+        self.expect_truth("n0")
+
+    def test_exclusive_system_needs_its_voters(self):
+        description = larger(5, 1)
+        settings = {"type": "failover", "exclusive": True, "voters": ["n0", "n1", "n2"]}
+        description["cluster"]["system"]["ip"] |= settings
+        self.launch(description)
+        assert_that(self.text("--down n0,n1"), contains_string("a majority of its voters"))
+        self.expect_truth("n0,n1")

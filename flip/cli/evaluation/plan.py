@@ -14,6 +14,7 @@ from flip.cli.arguments import add_config, add_placement, load_placed, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import shown, suggestion
+from flip.config.quorum import nodes_needed
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION, ControlUnavailable, RequestRefused
 from flip.plurals import portion, quantity
@@ -156,10 +157,11 @@ def _assumed(
 def _quorum_notes(config: Config, down: frozenset[str]) -> list[str]:
     servers = len(config.servers)
     active = servers - len(down)
-    if active >= config.quorum:
+    needed = nodes_needed(servers, config.quorum, witnessed=True if config.witness else None)
+    if active >= needed:
         return []
     return [
-        f"{portion(active, servers, 'node')} would remain, but the quorum is {config.quorum}."
+        f"{portion(active, servers, 'node')} would remain, but the quorum is {needed}."
         " Without a quorum, no resources would move."
     ]
 
