@@ -1,7 +1,12 @@
 """The claimant's state machine: this node's lease requests and grants for one system.
 
-It does no I/O: events and the time are arguments, and the claims to send are return values. Rules
-E1 to E9 are defined in docs/internals/leases.md.
+A *claim* is one numbered attempt to get the lease of a data point. It is *permitted* while a quorum
+of voters has granted requests that were sent less than `LeaseTerms.permit` ago. It is *contested*
+if a different node holds or requests the same data point. Claims with identical grants share a
+`RenewalBatch`, which has their times.
+
+`LeaseClient` and `LeasePermit` drive this class. It does no I/O: events and the time are arguments,
+and the claims to send are return values. Rules E1 to E14 are defined in docs/internals/leases.md.
 """
 
 from __future__ import annotations
@@ -26,6 +31,8 @@ MOST_DOUBLINGS = 4  # limit of the exponential backoff after a claim fails to ge
 
 @dataclass(frozen=True, slots=True)
 class _Request:
+    """A request that `voter` may still answer; `sent` is the time at which it was sent."""
+
     voter: str
     sent: float
     claims: Claims
@@ -66,14 +73,14 @@ class Claimant:
         self._timeout = timeout
         self._batches = RenewalBatches()
         self._begun: set[str] = set()  # `alive` was started, so only `down` ends these claims
-        self._rivals: dict[str, float] = {}  # when each data point was last contested
-        self._paused: dict[str, float] = {}  # backing off until the given time
-        self._failures: dict[str, int] = {}
+        self._contested_at: dict[str, float] = {}  # per data point, the most recent time
+        self._backoff_until: dict[str, float] = {}  # per data point whose claim was withdrawn
+        self._failures: dict[str, int] = {}  # per data point, withdrawals since its last lease
         self._data = frozenset(data)
         self._leftovers = set(data)  # possibly left by an earlier run; `down` has not run yet
-        self._requests: dict[int, _Request] = {}
+        self._requests: dict[int, _Request] = {}  # by nonce, oldest first
         self._fresh: dict[str, None] = {}  # claims not yet sent to any voter
-        self._unanswered: dict[str, float] = {}  # per voter, time of the first unanswered request
+        self._unanswered_since: dict[str, float] = {}  # per voter, its first unanswered request
 
     def switch(self, terms: LeaseTerms, data: Iterable[str], timeout: float) -> None:
         """Apply a new configuration.
@@ -89,18 +96,22 @@ class Claimant:
             return
         # A grant lasts for the lease that was requested. Shifting the send times by the difference
         # preserves each expiry under the new lease.
-        earlier = terms.lease - self.terms.lease
+        lease_increase = terms.lease - self.terms.lease
         self.terms = terms
         for batch in self._batches:
             batch.granted = {
-                id: at - earlier for id, at in batch.granted.items() if id in terms.voters
+                voter: sent - lease_increase
+                for voter, sent in batch.granted.items()
+                if voter in terms.voters
             }
             batch.due.clear()
         self._requests = {
-            nonce: replace(request, sent=request.sent - earlier)
+            nonce: replace(request, sent=request.sent - lease_increase)
             for nonce, request in self._requests.items()
         }
-        self._unanswered = {id: at for id, at in self._unanswered.items() if id in terms.voters}
+        self._unanswered_since = {
+            voter: since for voter, since in self._unanswered_since.items() if voter in terms.voters
+        }
 
     def disregard(self) -> None:
         """Discard all grants and pending requests, but keep the existing deadlines.
@@ -116,7 +127,7 @@ class Claimant:
     @property
     def active(self) -> bool:
         """True if any claim is requested, held or backing off."""
-        return bool(self._batches or self._paused)
+        return bool(self._batches or self._backoff_until)
 
     @property
     def count(self) -> int:
@@ -125,18 +136,21 @@ class Claimant:
 
     def pursue(self, datum: str) -> None:
         """Claim a data point until it is relinquished."""
-        if datum not in self._batches.of and datum not in self._paused:
-            self._begin(datum)
+        if datum not in self._batches.of and datum not in self._backoff_until:
+            self._new_claim(datum)
 
     def begin(self, datum: str) -> None:
         """Record that `alive` is about to run; from then on, only `relinquish` ends the claim."""
         self._begun.add(datum)
 
     def relinquish(self, datum: str) -> ClaimNumber | None:
-        """End the claim to an inactive data point; return the claim number to release, if any."""
-        self._paused.pop(datum, None)
+        """End the claim to an inactive data point; return the claim number to release, if any.
+
+        Without a claim, an earlier run's claims are released instead, once per data point.
+        """
+        self._backoff_until.pop(datum, None)
         self._failures.pop(datum, None)
-        self._rivals.pop(datum, None)
+        self._contested_at.pop(datum, None)
         self._begun.discard(datum)
         number = self._batches.remove(datum)
         if number is not None:
@@ -149,25 +163,33 @@ class Claimant:
 
     def expire(self, now: float) -> list[Numbered]:
         """Retry claims after their backoff; withdraw and return stuck, contested claims (E6)."""
-        for datum in [datum for datum, until in self._paused.items() if until <= now]:
-            del self._paused[datum]
+        for datum in [datum for datum, until in self._backoff_until.items() if until <= now]:
+            del self._backoff_until[datum]
             self.pursue(datum)
         self._batches.join(now, now - self.terms.permit)
-        over = []
+        withdrawn = []
         for batch in self._batches:
+            # `split` is the time since which only a minority of the voters has granted the batch.
             if not batch.granted or _permits(batch, now):
                 batch.split = None
             elif batch.split is None:
                 batch.split = now
             elif now - batch.split >= self._timeout:
-                over += [one for one in batch.claims.items() if self._blocks_rival(one[0], now)]
-        for datum, _ in over:
-            self._pause(datum, now)
+                withdrawn += [
+                    (datum, number)
+                    for datum, number in batch.claims.items()
+                    if self._blocks_rival(datum, now)
+                ]
+        for datum, _ in withdrawn:
+            self._back_off(datum, now)
         self._forget_requests(now)
-        return over
+        return withdrawn
 
     def _blocks_rival(self, datum: str, now: float) -> bool:
-        return datum not in self._begun and now - self._rivals.get(datum, NEVER) < self._timeout
+        """Return whether a claim was contested recently, and can still be withdrawn."""
+        return (
+            datum not in self._begun and now - self._contested_at.get(datum, NEVER) < self._timeout
+        )
 
     def fresh(self) -> list[Numbered]:
         """Return and clear the claims that have not been sent yet; every voter must get them."""
@@ -177,28 +199,34 @@ class Claimant:
 
     def due(self, voter: str, now: float) -> list[Numbered]:
         """Return the claims due for a voter without `GrantRenewal`; then call `asked`."""
-        return _first(self._due(voter, now), None)
+        return _first_claims(self._due_batches(voter, now), None)
 
     def renewal(self, voter: str, now: float, most: int) -> tuple[Claims, list[Numbered]]:
-        """Return the claims due for a voter: those to renew by hash, and up to `most` by name."""
-        due = self._due(voter, now)
+        """Return the claims due for a voter: those to renew by hash, and up to `most` by name.
+
+        The hash covers all claims that the voter has currently granted, whether they are due or
+        not.
+        """
+        due = self._due_batches(voter, now)
         if not due:
             return {}, []
-        if len(self._batches) == 1 and _permits(due[0], now) and self.is_unresponsive(voter, now):
+        all_permitted = len(self._batches) == 1 and _permits(due[0], now)
+        if all_permitted and self.is_unresponsive(voter, now):
             return self._batches.claims(due), []  # the cheapest way to detect the voter's return
         oldest = now - self.terms.permit
         granted = [batch for batch in self._batches if batch.granted.get(voter, NEVER) > oldest]
         lacking = [batch for batch in due if batch.granted.get(voter, NEVER) <= oldest]
-        whole = self._batches.claims(granted) if len(lacking) < len(due) else {}
-        return whole, self._most_urgent(voter, lacking, most, now)
+        is_renewal_due = len(lacking) < len(due)
+        by_hash = self._batches.claims(granted) if is_renewal_due else {}
+        return by_hash, self._most_urgent(voter, lacking, most, now)
 
     def by_name(self, voter: str, nonce: int, now: float, most: int) -> list[Numbered]:
         """Return up to `most` claims to request by name after a renewal's hash did not match."""
-        request = self._request(voter, nonce)
+        request = self._find_request(voter, nonce)
         batches = [] if request is None else self._batches.apart(request.claims)
         return self._most_urgent(voter, batches, most, now)
 
-    def _due(self, voter: str, now: float) -> list[RenewalBatch]:
+    def _due_batches(self, voter: str, now: float) -> list[RenewalBatch]:
         """Return the batches that are due, plus those nearly due, so that they stay aligned."""
         if all(batch.due.get(voter, now) > now for batch in self._batches):
             return []
@@ -210,38 +238,39 @@ class Claimant:
     ) -> list[Numbered]:
         """Return up to `most` claims, preferring the least recently granted, then requested."""
         if sum(len(batch.claims) for batch in batches) > most:
+            # Skip the batches that the voter has granted within the shortest renewal interval.
             recent = now - self.terms.renewal * (1 - 2 * EARLIER)
             batches = [batch for batch in batches if batch.granted.get(voter, NEVER) < recent]
             batches.sort(
                 key=lambda batch: (batch.granted.get(voter, NEVER), batch.due.get(voter, NEVER))
             )
-        return _first(batches, most)
+        return _first_claims(batches, most)
 
     def asked(self, nonce: int, voter: str, claims: Claims, now: float) -> None:
         """Record that a request for `claims` is being sent, with a unique nonce (E2)."""
         self._requests[nonce] = _Request(voter, now, claims)
-        self._unanswered.setdefault(voter, now)
+        self._unanswered_since.setdefault(voter, now)
         for batch in self._batches.apart(claims):
             batch.due[voter] = now + self._timeout / FEWEST_TRIES
 
-    def _request(self, voter: str, nonce: int) -> _Request | None:
+    def _find_request(self, voter: str, nonce: int) -> _Request | None:
         request = self._requests.get(nonce)
         return request if request is not None and request.voter == voter else None
 
     def heard(self, voter: str, nonce: int) -> None:
         """Record that a voter responded, whether with a grant or a refusal."""
-        if self._request(voter, nonce) is not None:
-            self._unanswered.pop(voter, None)
+        if self._find_request(voter, nonce) is not None:
+            self._unanswered_since.pop(voter, None)
 
     def is_unresponsive(self, voter: str, now: float) -> bool:
         """Return whether a voter has been unresponsive for more than half of `timeout`."""
-        return now - self._unanswered.get(voter, now) > self._timeout / 2
+        return now - self._unanswered_since.get(voter, now) > self._timeout / 2
 
     def unreachable(self, now: float) -> dict[str, float]:
         """Return the voters that have not responded for a whole lease, each with the seconds."""
         return {
             voter: now - since
-            for voter, since in sorted(self._unanswered.items())
+            for voter, since in sorted(self._unanswered_since.items())
             if self._batches and now - since > self.terms.lease
         }
 
@@ -252,52 +281,60 @@ class Claimant:
 
         :param granted: the granted claims, or None for all claims in the request.
         """
-        request = self._request(voter, nonce)
+        request = self._find_request(voter, nonce)
         extension = LeaseExtension([], [])
         if request is None:
             return extension
         claims = request.claims
         sent = request.sent
-        quorum = self.terms.quorum
         if granted is not None:
             claims = {datum: number for datum, number in granted if claims.get(datum) == number}
-        again = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
+        next_renewal = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
         for batch in self._batches.apart(claims):
-            before = _permits(batch, now)
+            was_permitted = _permits(batch, now)
             batch.granted[voter] = max(sent, batch.granted.get(voter, sent))
-            batch.due[voter] = max(again, batch.due.get(voter, again))
-            if len(batch.granted) >= quorum:
-                deadline = sorted(batch.granted.values())[-quorum] + self.terms.permit
+            batch.due[voter] = max(next_renewal, batch.due.get(voter, next_renewal))
+            if len(batch.granted) >= self.terms.quorum:
+                deadline = self._quorum_time(batch) + self.terms.permit
                 if deadline > batch.deadline:
                     batch.deadline = deadline
                     extension.prolonged.append(batch.claims.keys())
             if _permits(batch, now):
                 batch.split = None
-                extension.permitted.extend(() if before else batch.claims)
+                if not was_permitted:
+                    extension.permitted.extend(batch.claims)
             elif batch.split is None:
                 batch.split = now
         for datum in extension.permitted:
             self._failures.pop(datum, None)
         return extension
 
+    def _quorum_time(self, batch: RenewalBatch) -> float:
+        """Return the oldest send time in the newest quorum of grants, which must exist."""
+        return sorted(batch.granted.values())[-self.terms.quorum]
+
     def refused(self, refused: Iterable[Numbered], now: float) -> list[Numbered]:
-        """Replace claims numbered below what a voter has seen; return the replaced ones (E1)."""
+        """Replace claims numbered below what a voter has seen; return the replaced ones (E1).
+
+        :param refused: data points, each with the greatest number that the voter has seen from this
+            node.
+        """
         refused = tuple(refused)
         self.contested(refused, now)
-        over = []
+        replaced = []
         for datum, seen in refused:
             self._numbers.rise_above(seen)
             number = self.number(datum)
             if number is not None and number < seen and datum not in self._begun:
-                over.append((datum, number))
-                self._begin(datum)
-        return over
+                replaced.append((datum, number))
+                self._new_claim(datum)
+        return replaced
 
     def contested(self, points: Iterable[Numbered], now: float) -> None:
         """Record that another node holds or requests the data points of these claims."""
         for datum, number in points:
             if self.number(datum) == number:
-                self._rivals[datum] = now
+                self._contested_at[datum] = now
 
     def over(self, points: Iterable[Numbered]) -> list[Numbered]:
         """Return those of this node's claims in `points` that have ended (E7).
@@ -305,13 +342,13 @@ class Claimant:
         A claim has not ended while an earlier run may have left its resource active. A number above
         the current claim's is never returned, because a release covers all lower numbers.
         """
-        over = []
+        ended = []
         for datum, number in points:
             self._numbers.rise_above(number)
-            present = self.number(datum)
-            if datum not in self._leftovers and (present is None or number < present):
-                over.append((datum, number))
-        return over
+            current = self.number(datum)
+            if datum not in self._leftovers and (current is None or number < current):
+                ended.append((datum, number))
+        return ended
 
     def permitted(self, datum: str, now: float) -> bool:
         """Return whether `alive` may run, and the resource may stay active (E5)."""
@@ -329,10 +366,9 @@ class Claimant:
         It is not derived from the deadline, which may stem from different terms.
         """
         batch = self._batches.of[datum]
-        quorum = self.terms.quorum
-        if len(batch.granted) < quorum:
+        if len(batch.granted) < self.terms.quorum:
             return batch.deadline
-        return sorted(batch.granted.values())[-quorum] + self.terms.lease
+        return self._quorum_time(batch) + self.terms.lease
 
     def alike(self) -> Iterator[Collection[str]]:
         """Iterate over the data points by batch; those in a batch have the same lease state."""
@@ -344,9 +380,8 @@ class Claimant:
             batches = list(self._batches)
             self._requests.clear()
         else:
-            batches = self._batches.apart(
-                {one: number for one in data if (number := self.number(one))}
-            )
+            forfeited = {datum: number for datum in data if (number := self.number(datum))}
+            batches = self._batches.apart(forfeited)
             for nonce, request in self._requests.items():
                 claims = dict(request.claims)
                 for datum in data:
@@ -367,16 +402,18 @@ class Claimant:
         batch = self._batches.of.get(datum)
         return batch.claims[datum] if batch is not None else None
 
-    def _begin(self, datum: str) -> None:
+    def _new_claim(self, datum: str) -> None:
         self._batches.add(datum, self._numbers.next())
-        self._rivals.pop(datum, None)
+        self._contested_at.pop(datum, None)
         self._fresh[datum] = None
 
-    def _pause(self, datum: str, now: float) -> None:
-        failures = self._failures[datum] = self._failures.get(datum, 0) + 1
+    def _back_off(self, datum: str, now: float) -> None:
+        """Withdraw a claim, and choose a random time for the next one (E6)."""
+        failures = self._failures.get(datum, 0) + 1
+        self._failures[datum] = failures
         self._batches.remove(datum)
         longest = backoff(min(failures, MOST_DOUBLINGS), self._timeout / 4, math.inf)
-        self._paused[datum] = now + self._rng.uniform(longest / 4, longest)
+        self._backoff_until[datum] = now + self._rng.uniform(longest / 4, longest)
 
     def _forget_requests(self, now: float) -> None:
         """Drop the requests that are too old for a grant to permit anything."""
@@ -387,8 +424,9 @@ class Claimant:
 
 
 def _permits(batch: RenewalBatch, now: float) -> bool:
+    """Return whether a batch's deadline is more than `NOTICE` away (E5)."""
     return now < batch.deadline - NOTICE
 
 
-def _first(batches: Iterable[RenewalBatch], count: int | None) -> list[Numbered]:
+def _first_claims(batches: Iterable[RenewalBatch], count: int | None) -> list[Numbered]:
     return list(islice(chain.from_iterable(batch.claims.items() for batch in batches), count))

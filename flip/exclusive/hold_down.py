@@ -1,4 +1,4 @@
-"""The hold-down of a lease voter that may have lost grants (E4).
+"""The hold-down of a lease voter that may have lost grants (E4 in docs/internals/leases.md).
 
 After losing its state, or after a forced reconfiguration, a voter cannot know which leases were
 granted, so it does not vote until all of them have expired.
@@ -48,17 +48,18 @@ class VoterHoldDown:
         journal: Journal,
         known: Callable[[int], bool] = lambda revision: False,
     ) -> None:
-        self._known = known
-        self._revision, self._was_known = config.revision, known(config.revision)
+        self._knew_storage_at = known
+        self._revision = config.revision
+        self._storage_was_known = known(config.revision)  # under this revision or an earlier one
         self._clock = clock
         self._journal = journal
         self._name = _name(config)
-        self._resumed = False
+        self._resumed = False  # the hold-down continues that of the previous run
         self._forced = False  # the cause is a forced reconfiguration
         self._timers = Timers(clock)
-        self._complete = journal.has_grants_of(self._name)
+        self._knows_all_grants = journal.has_grants_of(self._name)
         self._began = clock.seconds()
-        self.until = self._began + self._needed(config)
+        self.until = self._began + self._duration(config)
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration, extending or restarting the hold-down if necessary.
@@ -66,18 +67,23 @@ class VoterHoldDown:
         This node may have voted before in a system that is added. A forced reconfiguration removes
         voters, and the leases that they granted are unknown.
         """
-        later = config.revision > self._revision and (
-            self._was_known or self._known(self._revision)
+        # Lost storage granted nothing under a revision that came after the cluster knew its
+        # replacement, so such a revision never extends the hold-down.
+        after_loss = config.revision > self._revision and (
+            self._storage_was_known or self._knew_storage_at(self._revision)
         )
-        self._revision, self._was_known = config.revision, later or self._known(config.revision)
-        if self._name != _name(config):
-            self._name, self._began = _name(config), self._clock.seconds()
-            self._complete = False
+        self._storage_was_known = after_loss or self._knew_storage_at(config.revision)
+        self._revision = config.revision
+        if self._name != _name(config):  # a forced reconfiguration starts a new hold-down
+            self._name = _name(config)
+            self._began = self._clock.seconds()
+            self._knows_all_grants = False
             self._forced = True
-            later = False
-        until = self.until if later else self._began + self._needed(config)
+            after_loss = False
+        until = self.until if after_loss else self._began + self._duration(config)
         now = self._clock.seconds()
-        self._complete |= later and until <= now
+        if after_loss and until <= now:
+            self._knows_all_grants = True
         is_over = max(until, self.until) <= now  # a lowered lease does not end it sooner
         if until > max(self.until, now):
             self.until = until
@@ -94,18 +100,19 @@ class VoterHoldDown:
 
     def resume(self, memory: HoldDownMemory) -> None:
         """Continue the previous run's hold-down, during which this node has granted nothing."""
-        if memory.name == self._name and self.until > self._began:
+        needs_hold_down = self.until > self._began
+        if memory.name == self._name and needs_hold_down:
             self.until = max(memory.until, memory.began + self.until - self._began)
             self._began = memory.began
             self._forced = memory.forced
             self._resumed = True
 
-    def _needed(self, config: Config) -> float:
+    def _duration(self, config: Config) -> float:
         """Return the seconds from the start of the hold-down until all unknown grants expire."""
-        if self._complete:
+        if self._knows_all_grants:
             return 0.0
-        voted = (one for one in config.systems.values() if config.id in one.voters)
-        return max((kept(system.lease) for system in voted), default=0.0)
+        systems = (system for system in config.systems.values() if config.id in system.voters)
+        return max((kept(system.lease) for system in systems), default=0.0)
 
     @property
     def alarm(self) -> str:
@@ -130,21 +137,24 @@ class VoterHoldDown:
         self._timers.stop()
 
     def _describe(self, seconds: float) -> str:
-        return f"lease voter hold-down: this node grants no leases for {seconds:.1f} s: {self._why}"
+        return (
+            f"lease voter hold-down: this node grants no leases for {seconds:.1f} s: {self._cause}"
+        )
 
     @property
-    def _why(self) -> str:
+    def _cause(self) -> str:
         if self._forced:
             return "a forced reconfiguration removed voters whose leases may not have expired"
         return "its state directory is new or has lost the record of earlier grants"
 
     def _end(self) -> None:
+        """Write the marker, so that the next run needs no hold-down."""
         if self._journal.has_grants_of(self._name):
             return
         self._journal.keep_grants_of(self._name).addCallback(self._log_end)
 
-    def _log_end(self, kept: bool) -> None:
-        if kept:
+    def _log_end(self, stored: bool) -> None:
+        if stored:
             _log.info("lease voter hold-down is over: this node now votes for exclusive systems")
 
 

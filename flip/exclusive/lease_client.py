@@ -1,7 +1,13 @@
 """The client side of the lease protocol: sends requests and renewals, and handles responses.
 
+Each exclusive system has a `LeasePermit`, which the reconciler uses, and a `Claimant`, which
+decides what to request. This module connects them to the network, the timers and the guard (the
+lease watchdog). Claims are requested *by name* in a `GrantRequest`, or renewed together *by hash*
+in a `GrantRenewal`. Messages are built with 0 for the incarnation and the digest, which the
+transport fills in.
+
 New requests and releases are sent by `act`, at the end of a reconciliation pass or when a response
-requires it. A timer drives retries and renewals (E8).
+requires it. A timer drives retries and renewals (E8 in docs/internals/leases.md).
 """
 
 from __future__ import annotations
@@ -70,9 +76,10 @@ class LeaseClient:
         self._note = isolated(note)
         self._numbers = numbers
         self._observers: list[Callable[[str, Sequence[str]], None]] = []
-        self._hashes: dict[str, bytes] = {}
-        self._digests: dict[str, tuple[Claims, bytes]] = {}  # last renewed claims and their hash
-        self._unasked: dict[tuple[str, str], dict[str, ClaimNumber]] = {}  # by system and voter
+        self._voter_hashes: dict[str, bytes] = {}  # by system
+        self._last_renewal: dict[str, tuple[Claims, bytes]] = {}  # by system: claims and hash
+        # By system and voter: the claims beyond one `SLICE`, which are still to be requested.
+        self._unasked: dict[tuple[str, str], dict[str, ClaimNumber]] = {}
         self._timers = Timers(clock)
         self._clock_jumps = ClockJumpDetector(clock.seconds, wall)
         self._guards: list[Guard] = []  # guards already subscribed to
@@ -90,16 +97,16 @@ class LeaseClient:
         """
         self._timeout = config.ping_timeout
         leases = (system.lease for system in config.systems.values() if system.exclusive)
-        self._hold_down = kept(max(leases, default=0.0))
-        if config.era != self._era:
+        self._longest_hold_down = kept(max(leases, default=0.0))
+        if config.era != self._era:  # a forced reconfiguration
             self._era = config.era
-            for known in self.permits.values():
-                known.claimant.disregard()
+            for existing in self.permits.values():
+                existing.claimant.disregard()
         for system in (config.systems[name] for name in config.me.systems):
             if not system.exclusive:
                 continue
             terms = LeaseTerms.of(system)
-            self._hashes[system.name] = voters_hash(terms.voters)
+            self._voter_hashes[system.name] = voters_hash(terms.voters)
             permit = self.permits.get(system.name)
             if permit is not None:
                 permit.claimant.switch(terms, system.data, self._timeout)
@@ -112,7 +119,7 @@ class LeaseClient:
                 guard,
                 self._now,
                 on_pending=self._act_soon,
-                on_deadline=self._watch,
+                on_deadline=self._check_lapses_by,
             )
             if guard not in self._guards:
                 self._guards.append(guard)
@@ -121,7 +128,7 @@ class LeaseClient:
     def retire(self, system: str) -> None:
         """Forget a system whose resources have all been released."""
         self.permits.pop(system, None)
-        self._hashes.pop(system, None)
+        self._voter_hashes.pop(system, None)
 
     def on_changed(self, observer: Callable[[str, Sequence[str]], None]) -> None:
         """Call `observer` with a system and the data points whose lease was gained or lost."""
@@ -133,32 +140,37 @@ class LeaseClient:
         after = change.record
         if after is not None and reported(after).no_grants:
             same_run = before is not None and before.boot == after.boot
-            if not (same_run and reported(before).no_grants):
+            already_seen = same_run and reported(before).no_grants
+            if not already_seen:
                 self._held_down[change.member] = self._clock.seconds()
 
     def unreachable(self, system: str) -> dict[str, float]:
         """Return `Claimant.unreachable`, without the voters that may still be in hold-down."""
         now = self._clock.seconds()
-        began = now - self._hold_down - self._timeout
+        # A hold-down that began by this time is over.
+        cutoff = now - self._longest_hold_down - self._timeout
         return {
             voter: seconds
             for voter, seconds in self.permits[system].claimant.unreachable(now).items()
-            if self._held_down.get(voter, began) <= began
+            if self._held_down.get(voter, cutoff) <= cutoff
         }
 
     def act(self) -> None:
         """Send the pending releases and new requests to the voters."""
         now = self._now()
         for name, permit in self.permits.items():
-            over = permit.unsent_releases
+            releases = permit.unsent_releases
             permit.unsent_releases = []
             fresh = permit.claimant.fresh()
-            for voter in permit.claimant.terms.voters if over or fresh else ():
-                self._transport.release(voter, name, over)
-                self._ask(name, voter, fresh, now)
-        self._wait()
+            if not releases and not fresh:
+                continue
+            for voter in permit.claimant.terms.voters:
+                self._transport.release(voter, name, releases)
+                self._ask_by_name(name, voter, fresh, now)
+        self._schedule()
 
     def _ask_again(self) -> None:
+        """Withdraw stuck claims, and send all retries and renewals that are due."""
         now = self._now()
         for permit in self.permits.values():
             permit.unsent_releases += permit.claimant.expire(now)
@@ -166,7 +178,7 @@ class LeaseClient:
         for name, permit in self.permits.items():
             for voter in permit.claimant.terms.voters:
                 self._renew(name, permit.claimant, voter, now)
-        self._wait()
+        self._schedule()
 
     def stop(self) -> None:
         """Stop the timers for retries, renewals and expiry."""
@@ -176,28 +188,29 @@ class LeaseClient:
         """Send a voter the requests that are due, with renewals in one message if possible."""
         if self._transport.renews(voter):
             most = SAMPLE if claimant.is_unresponsive(voter, now) else BURST
-            whole, named = claimant.renewal(voter, now, most)
+            by_hash, by_name = claimant.renewal(voter, now, most)
         else:
-            whole = {}
-            named = claimant.due(voter, now)
-        if whole:
-            self._ask_for_all(name, voter, whole, now)
-        self._ask(name, voter, named, now)
+            by_hash = {}
+            by_name = claimant.due(voter, now)
+        if by_hash:
+            self._renew_by_hash(name, voter, by_hash, now)
+        self._ask_by_name(name, voter, by_name, now)
 
-    def _ask_for_all(self, name: str, voter: str, claims: Claims, now: float) -> None:
+    def _renew_by_hash(self, name: str, voter: str, claims: Claims, now: float) -> None:
         claimant = self.permits[name].claimant
-        known, digest = self._digests.get(name, ({}, b""))
-        if claims is not known and claims != known:
+        last_claims, digest = self._last_renewal.get(name, ({}, b""))
+        if claims is not last_claims and claims != last_claims:
             digest = claims_hash(claims)
-        self._digests[name] = claims, digest
+        self._last_renewal[name] = claims, digest
         nonce = self._rng.getrandbits(63)
         lease = claimant.terms.asked_for()
         claimant.asked(nonce, voter, claims, now)
         self._transport.send(
-            voter, GrantRenewal(0, 0, nonce, name, self._hashes[name], lease, digest)
+            voter, GrantRenewal(0, 0, nonce, name, self._voter_hashes[name], lease, digest)
         )
 
     def _all_granted(self, sender: str, answer: AllGranted) -> None:
+        """Handle the answer to a renewal; if the hash did not match, request the claims by name."""
         permit = self.permits.get(answer.system)
         if permit is None:
             return
@@ -205,12 +218,12 @@ class LeaseClient:
         now = self._now()
         claimant.heard(sender, answer.nonce)
         if answer.same:
-            self._extended(answer.system, claimant.answered(sender, answer.nonce, None, now))
+            self._apply_extension(answer.system, claimant.answered(sender, answer.nonce, None, now))
         else:
             named = claimant.by_name(sender, answer.nonce, now, BURST)
-            self._ask(answer.system, sender, named, now)
+            self._ask_by_name(answer.system, sender, named, now)
 
-    def _ask(self, name: str, voter: str, points: Sequence[Numbered], now: float) -> None:
+    def _ask_by_name(self, name: str, voter: str, points: Sequence[Numbered], now: float) -> None:
         """Request claims by name: one `SLICE` now, the rest in later event-loop iterations."""
         if not points:
             return
@@ -218,14 +231,13 @@ class LeaseClient:
             self._unasked.setdefault((name, voter), {}).update(points[SLICE:])
             self._timers.by(now, self._ask_for_more)
         claimant = self.permits[name].claimant
-        digest = self._hashes[name]
+        voter_hash = self._voter_hashes[name]
         lease = claimant.terms.asked_for()
-        for some in self._transport.split(
-            points[:SLICE], GrantRequest(0, 0, 0, name, digest, lease, ())
-        ):
+        empty_request = GrantRequest(0, 0, 0, name, voter_hash, lease, ())
+        for chunk in self._transport.split(points[:SLICE], empty_request):
             nonce = self._rng.getrandbits(63)
-            claimant.asked(nonce, voter, dict(some), now)
-            self._transport.send(voter, GrantRequest(0, 0, nonce, name, digest, lease, some))
+            claimant.asked(nonce, voter, dict(chunk), now)
+            self._transport.send(voter, GrantRequest(0, 0, nonce, name, voter_hash, lease, chunk))
 
     def _ask_for_more(self) -> None:
         now = self._now()
@@ -234,8 +246,12 @@ class LeaseClient:
         for (name, voter), claims in unasked.items():
             permit = self.permits.get(name)
             if permit is not None and voter in permit.claimant.terms.voters:
-                left = [one for one in claims.items() if permit.claimant.number(one[0]) == one[1]]
-                self._ask(name, voter, left, now)
+                current = [
+                    (datum, number)
+                    for datum, number in claims.items()
+                    if permit.claimant.number(datum) == number
+                ]
+                self._ask_by_name(name, voter, current, now)
 
     def _answered(self, sender: str, answer: GrantAnswer) -> None:
         permit = self.permits.get(answer.system)
@@ -243,20 +259,22 @@ class LeaseClient:
             return
         permit.claimant.heard(sender, answer.nonce)
         extension = permit.claimant.answered(sender, answer.nonce, answer.granted, self._now())
-        self._extended(answer.system, extension)
+        self._apply_extension(answer.system, extension)
         # A late grant for a claim that has ended is answered with a release (E6).
         self._transport.release(sender, answer.system, permit.claimant.over(answer.granted))
         permit.unsent_releases += permit.claimant.refused(answer.refused, self._now())
         if permit.unsent_releases:
             self._act_soon()
 
-    def _extended(self, name: str, extension: LeaseExtension) -> None:
+    def _apply_extension(self, name: str, extension: LeaseExtension) -> None:
+        """Pass extended deadlines on to the guard, and report the newly permitted data points."""
         for data in extension.prolonged:
             self.permits[name].arm(data)
-        self._changed(name, extension.permitted)
-        self._wait()
+        self._notify(name, extension.permitted)
+        self._schedule()
 
     def _queried(self, sender: str, query: GrantQuery) -> None:
+        """Answer a voter's query with a release of the claims that have ended (E7)."""
         permit = self.permits.get(query.system)
         if permit is not None:
             permit.claimant.contested(query.points, self._now())
@@ -272,23 +290,24 @@ class LeaseClient:
             permit.force(datum)
             text = f"{system}: the lease watchdog is releasing {datum}: {step.details}"
             self._note("guarded", text, EventDetails(system, (datum,)))
-        self._changed(system, (datum,))
+        self._notify(system, (datum,))
 
     def _now(self) -> float:
-        step = self._clock_jumps.check()
-        if step and any(permit.claimant.active for permit in self.permits.values()):
+        """Return the time, but first void all leases if the wall clock has jumped."""
+        jump = self._clock_jumps.check()
+        if jump and any(permit.claimant.active for permit in self.permits.values()):
             for permit in self.permits.values():
                 permit.claimant.forfeit()
             self._note(
                 "clock",
-                f"the wall clock jumped {step:+.1f} s relative to the monotonic clock: this host"
+                f"the wall clock jumped {jump:+.1f} s relative to the monotonic clock: this host"
                 " may have been paused; releasing all exclusive resources to request new leases",
                 EventDetails(),
             )
             self._timers.by(self._clock.seconds(), self._check_lapses)
         return self._clock.seconds()
 
-    def _wait(self) -> None:
+    def _schedule(self) -> None:
         """Schedule the next retry and the next check for expired leases."""
         if any(permit.claimant.active for permit in self.permits.values()):
             pause = self._timeout / FEWEST_TRIES
@@ -297,9 +316,9 @@ class LeaseClient:
             ends = [permit.ends() for permit in self.permits.values()]
             first = min((end for end in ends if end is not None), default=None)
             if first is not None:
-                self._watch(first)
+                self._check_lapses_by(first)
 
-    def _watch(self, time: float) -> None:
+    def _check_lapses_by(self, time: float) -> None:
         # Renewals only postpone the expiry, so the timer may fire early and re-arm, but never late.
         self._timers.by(time, self._check_lapses)
 
@@ -307,14 +326,15 @@ class LeaseClient:
         self._timers.by(self._clock.seconds(), self.act)
 
     def _check_lapses(self) -> None:
+        """Report the data points whose lease has lapsed, so that the reconciler releases them."""
         for name, permit in self.permits.items():
             lapsed, lines = permit.lapses()
             for line in lines:
                 self._note("lapsed", f"{name}: {line}", EventDetails(name))
-            self._changed(name, lapsed)
-        self._wait()
+            self._notify(name, lapsed)
+        self._schedule()
 
-    def _changed(self, system: str, data: Sequence[str]) -> None:
+    def _notify(self, system: str, data: Sequence[str]) -> None:
         if data:
             call_each(self._observers, system, data)
 
@@ -329,11 +349,11 @@ class ClockJumpDetector:
     def __init__(self, seconds: Callable[[], float], wall: Callable[[], float]) -> None:
         self._seconds = seconds
         self._wall = wall
-        self._apart = wall() - seconds()
+        self._offset = wall() - seconds()
 
     def check(self) -> float:
         """Return the wall clock's jump in seconds since the last call, or 0 within `TOLERANCE`."""
-        apart = self._wall() - self._seconds()
-        step = apart - self._apart
-        self._apart = apart
-        return step if abs(step) > TOLERANCE else 0.0
+        offset = self._wall() - self._seconds()
+        jump = offset - self._offset
+        self._offset = offset
+        return jump if abs(jump) > TOLERANCE else 0.0

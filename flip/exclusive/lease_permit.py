@@ -1,9 +1,13 @@
-"""The permit of an exclusive system: a claimant's leases, and the guard that enforces them."""
+"""The permit of an exclusive system: a claimant's leases, and the guard that enforces them.
+
+The reconciler calls the methods of `Permit`, which documents them; `LeaseClient` calls the others.
+A data point is *started* from `begin` until `relinquish`. During that time the guard (the lease
+watchdog) has its deadline, at which it runs `down` even if the daemon cannot.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from itertools import islice
 
 from flip.exclusive.claimant import Claimant
 from flip.exclusive.lease import NOTICE
@@ -86,29 +90,32 @@ class LeasePermit:
 
     def arm(self, data: Collection[str]) -> None:
         """Send the guard the new deadline for the started data points of a batch."""
-        first = next(iter(data))
-        at = self.claimant.deadline(first)
+        first = next(iter(data))  # all data points of a batch have the same deadline
+        deadline = self.claimant.deadline(first)
         downs = self._downs
         if len(data) < self.claimant.count:
             downs = {datum: downs[datum] for datum in data if datum in downs}
-        if at is not None and downs:
+        if deadline is not None and downs:
             end = self.claimant.lease_end(first) if self.claimant.terms.fenced else None
-            self.guard.arm(CommonDeadline(self._system, downs, at, end))
+            self.guard.arm(CommonDeadline(self._system, downs, deadline, end))
 
-    def _batches(self) -> Iterator[tuple[str, Collection[str]]]:
+    def _started_batches(self) -> Iterator[tuple[str, Collection[str]]]:
         """Yield (a started data point, its batch) for each batch that has one."""
-        for data in self.claimant.alike() if self._downs else ():
-            for datum in islice(filter(self._downs.__contains__, data), 1):
-                yield datum, data
+        if not self._downs:
+            return
+        for data in self.claimant.alike():
+            started = next(filter(self._downs.__contains__, data), None)
+            if started is not None:
+                yield started, data
 
     def lapses(self) -> tuple[list[str], list[str]]:
         """Return the started data points whose lease has lapsed, and messages for new lapses."""
-        batches = (data for datum, data in self._batches() if not self._leased(datum))
+        batches = (data for datum, data in self._started_batches() if not self._leased(datum))
         lapsed = [datum for data in batches for datum in data if datum in self._downs]
-        fresh = [datum for datum in lapsed if datum not in self._reported]
+        unreported = [datum for datum in lapsed if datum not in self._reported]
         self._reported = set(lapsed)
         reasons: dict[str, list[str]] = {}
-        for datum in fresh:
+        for datum in unreported:
             reason = self._explain(datum)
             if reason:
                 reasons.setdefault(reason, []).append(datum)
@@ -121,16 +128,20 @@ class LeasePermit:
         answers = self.claimant.grants(datum)
         if len(answers) < terms.quorum:
             return ""
-        newest = sorted(answers.values())[-terms.quorum]
-        silent = [id for id in terms.voters if answers.get(id, 0.0) <= newest]
+        quorum_time = sorted(answers.values())[-terms.quorum]
+        silent = [voter for voter in terms.voters if answers.get(voter, 0.0) <= quorum_time]
         return (
-            f"lease not renewed by a quorum of voters for {now - newest:.1f} s"
+            f"lease not renewed by a quorum of voters for {now - quorum_time:.1f} s"
             f" (no response from {', '.join(silent)}); releasing before the lease expires"
         )
 
     def ends(self) -> float | None:
         """Return when the first lease of a started data point lapses unless renewed, or None."""
         deadlines = [
-            self.claimant.deadline(datum) for datum, _ in self._batches() if self._leased(datum)
+            self.claimant.deadline(datum)
+            for datum, _ in self._started_batches()
+            if self._leased(datum)
         ]
-        return min((at - NOTICE for at in deadlines if at is not None), default=None)
+        return min(
+            (deadline - NOTICE for deadline in deadlines if deadline is not None), default=None
+        )

@@ -1,4 +1,9 @@
-"""The server side of the lease protocol: connects a `Voter` to the network, disk and timers."""
+"""The server side of the lease protocol: connects a `Voter` to the network, disk and timers.
+
+A new grant is sent only after it is on disk (E1 in docs/internals/leases.md); renewals and refusals
+are sent at once. Messages are built with 0 for the incarnation and the digest, which the transport
+fills in.
+"""
 
 from __future__ import annotations
 
@@ -47,10 +52,9 @@ class LeaseServer:
         self._transport = transport
         self._persist = persist
         self._timers = Timers(clock)
-        self._last_allowed: dict[tuple[str, str], float] = {}
-        self._polls: dict[
-            tuple[str, str], int
-        ] = {}  # nonces that await a sync, by owner and system
+        self._mismatch_logged_at: dict[tuple[str, str], float] = {}  # by sender and system
+        # By owner and system: the nonces of the polls that wait for the disk.
+        self._polls: dict[tuple[str, str], int] = {}
         transport.answer(GrantPoll, self._polled)
         transport.answer(GrantRequest, self._requested)
         transport.answer(GrantRenewal, self._renewed)
@@ -70,16 +74,19 @@ class LeaseServer:
         self._answer(sender, request.nonce, request.system, reply.granted, reply.refused)
         for owner, points in reply.queries.items():
             self._transport.query(owner, request.system, points)
-        self._wait((request.system, datum) for datum, _ in request.points)
+        self._schedule_expiry((request.system, datum) for datum, _ in request.points)
 
     def _renewed(self, sender: str, renewal: GrantRenewal) -> None:
         if self._refuses(sender, renewal):
             return
-        same = self.voter.renew(sender, renewal, self._clock.seconds())
-        if same is not None:
-            self._transport.send(sender, AllGranted(0, 0, renewal.nonce, renewal.system, same))
+        hash_matches = self.voter.renew(sender, renewal, self._clock.seconds())
+        if hash_matches is not None:
+            self._transport.send(
+                sender, AllGranted(0, 0, renewal.nonce, renewal.system, hash_matches)
+            )
 
     def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
+        """Return whether a request is ignored for a configuration mismatch, and log it if so."""
         objection = self.voter.objection(request)
         if objection is None or self.voter.prolonged(sender, request, self._clock.seconds()):
             return False
@@ -108,28 +115,35 @@ class LeaseServer:
 
     def _expire(self) -> None:
         self._award(self.voter.expire(self._clock.seconds()))
-        self._wait()
+        self._schedule_expiry()
 
-    def _wait(self, points: Iterable[Point] | None = None) -> None:
+    def _schedule_expiry(self, points: Iterable[Point] | None = None) -> None:
         """Schedule the next expiry that a claimant is waiting for, among `points` or all grants."""
         expiry = self.voter.next_expiry(points)
         if expiry is not None:
             self._timers.by(expiry, self._expire)
 
     def _award(self, awards: Sequence[PendingGrant]) -> None:
+        """Write new grants to the disk; `_kept` sends them afterwards."""
         if awards:
             self._persist({award.point: award.grant for award in awards}).addCallback(
                 self._kept, awards
             )
 
     def _kept(self, durable: bool, awards: Sequence[PendingGrant]) -> None:
-        wanted = self.voter.settle(awards, self._clock.seconds())
+        """Complete new grants after their write, and send them if they are on disk."""
+        current = self.voter.settle(awards, self._clock.seconds())
+        if durable:
+            self._send_grants(current)
+        self._schedule_expiry(award.point for award in awards)  # claimants may wait for these
+
+    def _send_grants(self, awards: Sequence[PendingGrant]) -> None:
+        """Send new grants, grouped by the request that they answer."""
         answers: dict[tuple[str, int, str], list[Numbered]] = {}
-        for (system, datum), grant, nonce in wanted if durable else ():
+        for (system, datum), grant, nonce in awards:
             answers.setdefault((grant.node, nonce, system), []).append((datum, grant.number))
         for (node, nonce, system), granted in answers.items():
             self._answer(node, nonce, system, granted)
-        self._wait(award.point for award in awards)  # other claimants may await the new grants
 
     def _answer(
         self,
@@ -139,17 +153,17 @@ class LeaseServer:
         granted: Sequence[Numbered],
         refused: Sequence[Numbered] = (),
     ) -> None:
-        bare = GrantAnswer(0, 0, nonce, system)
-        for some in self._transport.split(granted, bare):
-            self._transport.send(to, GrantAnswer(0, 0, nonce, system, some))
-        for some in self._transport.split(refused, bare):
-            self._transport.send(to, GrantAnswer(0, 0, nonce, system, (), some))
+        empty_answer = GrantAnswer(0, 0, nonce, system)
+        for chunk in self._transport.split(granted, empty_answer):
+            self._transport.send(to, GrantAnswer(0, 0, nonce, system, chunk))
+        for chunk in self._transport.split(refused, empty_answer):
+            self._transport.send(to, GrantAnswer(0, 0, nonce, system, (), chunk))
 
     def _log_mismatch(self, sender: str, system: str, objection: str) -> None:
         now = self._clock.seconds()
-        last = self._last_allowed.get((sender, system))
+        last = self._mismatch_logged_at.get((sender, system))
         if last is None or now - last >= MISMATCH_LOG_INTERVAL:
-            self._last_allowed[sender, system] = now
+            self._mismatch_logged_at[sender, system] = now
             _log.error(
                 "{system}: {sender} {objection} than this node; its lease requests are ignored"
                 " until both nodes run the same configuration",

@@ -2,6 +2,9 @@
 
 An event that affects part of a batch first splits that part off. A claim therefore never has more
 grants than it would have if tracked individually.
+
+`Claimant` keeps its claims here. Lemma 4 in docs/internals/leases.md states what each operation
+must preserve.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ class RenewalBatch:
     @property
     def blank(self) -> bool:
         """True if the batch is still in its initial state, before any request."""
-        return not (self.granted or self.due) and (self.deadline, self.split) == (NEVER, None)
+        return not self.granted and not self.due and self.deadline == NEVER and self.split is None
 
 
 class RenewalBatches:
@@ -47,7 +50,7 @@ class RenewalBatches:
     def __init__(self) -> None:
         self.of: dict[str, RenewalBatch] = {}
         self._batches: dict[RenewalBatch, None] = {}  # oldest first; no batch is empty
-        self._all: Claims | None = None  # cached until a claim is added or removed
+        self._all_claims: Claims | None = None  # cached until a claim is added or removed
 
     def __iter__(self) -> Iterator[RenewalBatch]:
         return iter(self._batches)
@@ -62,14 +65,16 @@ class RenewalBatches:
         if batch is None or not batch.blank:
             batch = RenewalBatch()
             self._batches[batch] = None
-        batch.claims[datum], self.of[datum], self._all = number, batch, None
+        batch.claims[datum] = number
+        self.of[datum] = batch
+        self._all_claims = None
 
     def remove(self, datum: str) -> ClaimNumber | None:
         """Remove the claim to a data point; return its number, or None if there was none."""
         batch = self.of.pop(datum, None)
         if batch is None:
             return None
-        self._all = None
+        self._all_claims = None
         if len(batch.claims) == 1:
             del self._batches[batch]
         return batch.claims.pop(datum)
@@ -77,14 +82,14 @@ class RenewalBatches:
     def claims(self, batches: list[RenewalBatch]) -> Claims:
         """Return a snapshot of the batches' claims; for all batches, it is a cached object."""
         if len(batches) < len(self._batches):
-            return _united(batches)
-        if self._all is None:
-            self._all = _united(batches)
-        return self._all
+            return _claims_of(batches)
+        if self._all_claims is None:
+            self._all_claims = _claims_of(batches)
+        return self._all_claims
 
     def apart(self, claims: Claims) -> list[RenewalBatch]:
         """Split off and return batches with exactly these claims, ignoring claims that ended."""
-        if claims is self._all:
+        if claims is self._all_claims:
             return list(self._batches)
         parts: defaultdict[RenewalBatch, dict[str, ClaimNumber]] = defaultdict(dict)
         for datum, number in claims.items():
@@ -94,6 +99,7 @@ class RenewalBatches:
         return [self._split_off(batch, part) for batch, part in parts.items()]
 
     def _split_off(self, batch: RenewalBatch, claims: dict[str, ClaimNumber]) -> RenewalBatch:
+        """Return a batch with only `claims`, which are taken out of `batch` unless they are all."""
         if len(claims) == len(batch.claims):
             return batch
         part = replace(batch, claims=claims, granted=dict(batch.granted), due=dict(batch.due))
@@ -111,14 +117,18 @@ class RenewalBatches:
 
         :param oldest: grants for requests sent at or before this time have expired.
         """
+        if len(self._batches) <= 1:
+            return
         alike: defaultdict[Hashable, list[RenewalBatch]] = defaultdict(list)
-        for batch in self._batches if len(self._batches) > 1 else ():
+        for batch in self._batches:
             if batch.deadline > now:
-                counting = frozenset(one for one in batch.granted.items() if one[1] > oldest)
-                alike[batch.deadline, batch.split, counting].append(batch)
+                valid_grants = frozenset(
+                    (voter, sent) for voter, sent in batch.granted.items() if sent > oldest
+                )
+                alike[batch.deadline, batch.split, valid_grants].append(batch)
         for group in alike.values():
-            *others, largest = sorted(group, key=lambda batch: len(batch.claims))
-            for batch in others:
+            *smaller, largest = sorted(group, key=lambda batch: len(batch.claims))
+            for batch in smaller:
                 largest.claims.update(batch.claims)
                 largest.granted = _earlier(largest.granted, batch.granted)
                 largest.due = _earlier(largest.due, batch.due)
@@ -126,13 +136,13 @@ class RenewalBatches:
                 del self._batches[batch]
 
 
-def _united(batches: list[RenewalBatch]) -> Claims:
+def _claims_of(batches: list[RenewalBatch]) -> Claims:
     claims: dict[str, ClaimNumber] = {}
     for batch in batches:
         claims.update(batch.claims)
     return claims
 
 
-def _earlier(one: Mapping[str, float], other: Mapping[str, float]) -> dict[str, float]:
+def _earlier(first: Mapping[str, float], second: Mapping[str, float]) -> dict[str, float]:
     """Return the earlier time for each voter; a voter missing from either mapping is omitted."""
-    return {voter: min(at, other[voter]) for voter, at in one.items() if voter in other}
+    return {voter: min(at, second[voter]) for voter, at in first.items() if voter in second}

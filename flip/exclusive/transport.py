@@ -63,13 +63,13 @@ class LeaseTransport:
 
     def release(self, to: str, system: str, points: Collection[Numbered]) -> None:
         """Notify a voter that these claims of this node have ended."""
-        for some in self.split(points, GrantRelease(0, 0, system, ())):
-            self.send(to, GrantRelease(0, 0, system, some))
+        for chunk in self.split(points, GrantRelease(0, 0, system, ())):
+            self.send(to, GrantRelease(0, 0, system, chunk))
 
     def query(self, to: str, system: str, points: Collection[Numbered]) -> None:
         """Ask a lease holder whether these claims have ended."""
-        for some in self.split(points, GrantQuery(0, 0, system, ())):
-            self.send(to, GrantQuery(0, 0, system, some))
+        for chunk in self.split(points, GrantQuery(0, 0, system, ())):
+            self.send(to, GrantQuery(0, 0, system, chunk))
 
     def split(
         self, points: Collection[Numbered], bare: GrantMessage
@@ -79,14 +79,14 @@ class LeaseTransport:
             return
         room = self._room - len(encode(bare)) - HEADERS
         chunk: list[Numbered] = []
-        left = room
+        room_left = room
         for datum, number in points:
             size = len(encode((datum, LARGEST_NUMBER)))
-            if chunk and size > left:
+            if chunk and size > room_left:
                 yield tuple(chunk)
                 chunk = []
-                left = room
+                room_left = room
             chunk.append((datum, number))
-            left -= size
+            room_left -= size
         if chunk:
             yield tuple(chunk)

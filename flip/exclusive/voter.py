@@ -1,7 +1,13 @@
 """The lease voter's state machine: the grant for each data point, and the waiting claimants.
 
-It does no network I/O: events and the time are arguments, and responses are return values. Rules E1
-to E9 are defined in docs/internals/leases.md.
+A voter holds at most one *grant* per data point, to one numbered claim of one node. A new grant is
+an *award* until it is on disk, and is not sent before then (E1). Each positive answer is a
+*promise* to keep the grant for `kept(lease)` seconds. The grant passes to a different claim only
+after its release, or when all promises have ended (E3). Leases are in milliseconds, as in the
+messages; all other times are in seconds.
+
+`LeaseServer` drives this class. It does no network I/O: events and the time are arguments, and
+responses are return values. Rules E1 to E14 are defined in docs/internals/leases.md.
 """
 
 from __future__ import annotations
@@ -71,11 +77,15 @@ class _Waiting:
 class _History:
     """A voter's history of one node's claims to one data point.
 
-    `seen` is the greatest claim number seen, and `over` the greatest released.
+    `seen` is the greatest claim number seen, and `released` the greatest released.
     """
 
     seen: ClaimNumber
-    over: ClaimNumber
+    released: ClaimNumber
+
+    def is_obsolete(self, number: ClaimNumber) -> bool:
+        """Return whether a claim was replaced by a later one, or has been released."""
+        return number < self.seen or number <= self.released
 
 
 @dataclass(slots=True)
@@ -94,8 +104,8 @@ class _GrantDigest:
     renewed: float | None = None
 
 
-class _Fenced(NamedTuple):
-    """The claims that a fenced system allows, and the hash of its voters."""
+class _FencedSystem(NamedTuple):
+    """The claims that a system with a watchdog device allows, and the hash of its voters."""
 
     data: frozenset[str]
     claimants: frozenset[str]
@@ -111,6 +121,13 @@ class _Outgoing(NamedTuple):
 
 
 NONE = ClaimNumber(0, 0)  # lower than every real claim number
+
+
+def _allows(systems: Mapping[str, _FencedSystem], point: Point, node: str) -> bool:
+    """Return whether a data point belongs to one of `systems`, and `node` may claim it."""
+    name, datum = point
+    system = systems.get(name)
+    return system is not None and datum in system.data and node in system.claimants
 
 
 class Voter:
@@ -139,16 +156,16 @@ class Voter:
         self._unleased = unleased
         self._store = store
         self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
-        self._fenced: dict[str, _Fenced] = {}
+        self._fenced_systems: dict[str, _FencedSystem] = {}
         self._outgoing: dict[Point, _Outgoing] = {}
         self.switch(config, timeout, hold_down_until)
-        self._answered = dict.fromkeys(store.grants(), now)
+        self._answered = dict.fromkeys(store.grants(), now)  # when each grant was last renewed
         self._promised = {  # until when each grant must be kept (E3)
             point: now + kept(grant.lease / 1000) for point, grant in store.grants().items()
         }
         self._shortened: dict[str, float] = {}  # by system: when the `_shorten`ed promises end
-        self._histories: dict[tuple[Point, str], _History] = {}
-        self._waiting: dict[Point, dict[str, _Waiting]] = {}
+        self._histories: dict[tuple[Point, str], _History] = {}  # by data point and node
+        self._waiting: dict[Point, dict[str, _Waiting]] = {}  # by data point, then claimant
         self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
 
     def switch(self, config: Config, timeout: float, hold_down_until: float) -> None:
@@ -156,15 +173,16 @@ class Voter:
         self._hold_down_until = hold_down_until
         self._drop_digests()
         self._timeout = timeout
+        # By system, for those in which this node is a voter:
         self._claimants: dict[str, frozenset[str]] = {}
         self._data: dict[str, frozenset[str]] = {}
-        self._hashes: dict[str, bytes] = {}
+        self._voter_hashes: dict[str, bytes] = {}
         self._leases: dict[str, int] = {}
         for name, system in config.systems.items():
             if config.id in system.voters:
                 self._claimants[name] = frozenset(config.servers_of(name))
-                self._data[name] = frozenset(system.data) - system.fenced
-                self._hashes[name] = voters_hash(system.voters)
+                self._data[name] = frozenset(system.data) - system.fenced  # except moving resources
+                self._voter_hashes[name] = voters_hash(system.voters)
                 self._leases[name] = LeaseTerms.of(system).asked_for()
         self._note_outgoing(config)
 
@@ -173,23 +191,21 @@ class Voter:
 
         Their release may be slow, and the holder's host is reset unless they are still renewed.
         """
-        before, self._fenced = self._fenced, {
-            name: _Fenced(data, self._claimants[name], self._hashes[name])
+        before = self._fenced_systems
+        self._fenced_systems = {
+            name: _FencedSystem(data, self._claimants[name], self._voter_hashes[name])
             for name, data in self._data.items()
             if config.systems[name].fence is not None
-        }  # fmt: skip
-
-        def supported(systems: Mapping[str, _Fenced], point: Point, node: str) -> bool:
-            system = systems.get(point[0])
-            return system is not None and point[1] in system.data and node in system.claimants
-
-        for point, grant in self._store.grants().items() if before else ():
-            if supported(before, point, grant.node):
-                self._outgoing[point] = _Outgoing(grant.node, grant.number, before[point[0]].voters)
+        }
+        if before:
+            for point, grant in self._store.grants().items():
+                if _allows(before, point, grant.node):
+                    name, _ = point
+                    self._outgoing[point] = _Outgoing(grant.node, grant.number, before[name].voters)
         self._outgoing = {
-            point: one
-            for point, one in self._outgoing.items()
-            if not supported(self._fenced, point, one.node)
+            point: claim
+            for point, claim in self._outgoing.items()
+            if not _allows(self._fenced_systems, point, claim.node)
         }
 
     def outgoing(self, now: float) -> list[Point]:
@@ -198,13 +214,17 @@ class Voter:
         Such a grant is never revived after it has expired, or after a restart of this voter.
         """
         grants = self._store.grants()
+
+        def is_granted(point: Point, claim: _Outgoing) -> bool:
+            grant = grants.get(point)
+            return grant is not None and grant.node == claim.node and grant.number == claim.number
+
         self._outgoing = {
-            point: one
-            for point, one in self._outgoing.items()
-            if (grant := grants.get(point)) is not None and (grant.node, grant.number) == one[:2]
-            if not self._is_over(point, now)
+            point: claim
+            for point, claim in self._outgoing.items()
+            if is_granted(point, claim) and not self._has_expired(point, now)
         }
-        return [*self._outgoing]
+        return list(self._outgoing)
 
     def prolonged(
         self, sender: str, request: GrantRequest | GrantRenewal, now: float
@@ -215,16 +235,22 @@ class Voter:
         name = request.system
         grants = self._store.grants()
         return {
-            (point[1], one.number)
-            for point, one in self._outgoing.items()
-            if (point[0], one.node) == (name, sender)
-            if request.voters == self._hashes.get(name, one.voters)
-            if request.lease <= max(grants[point].lease, self._leases.get(name, 0))
+            (datum, claim.number)
+            for (system, datum), claim in self._outgoing.items()
+            if system == name and claim.node == sender
+            if request.voters == self._voter_hashes.get(name, claim.voters)
+            if request.lease <= max(grants[system, datum].lease, self._leases.get(name, 0))
         }
 
     def _admits(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
-        known = sender in self._claimants.get(request.system, ())
-        return known and self.objection(request) is None
+        """Return whether the active configuration allows the sender to make this request."""
+        is_claimant = sender in self._claimants.get(request.system, ())
+        return is_claimant and self.objection(request) is None
+
+    def _is_grantable(self, point: Point) -> bool:
+        """Return whether the active configuration lets this node grant a data point."""
+        name, datum = point
+        return datum in self._data.get(name, ())
 
     @property
     def systems(self) -> Iterable[str]:
@@ -236,12 +262,12 @@ class Voter:
         return {
             point: (grant, self._last_answer(point))
             for point, grant in self._store.grants().items()
-            if point[1] in self._data.get(point[0], ()) and point not in self._awarded
+            if self._is_grantable(point) and point not in self._awarded
         }
 
     def expiry(self, point: Point) -> float:
         """Return the time until which a `granted` data point is promised, unless it is released."""
-        self._note_renewals()
+        self._apply_renewals()
         return self._promised[point]
 
     def longer_lease_left(self, system: System, now: float) -> float:
@@ -249,7 +275,8 @@ class Voter:
         lease = LeaseTerms.of(system).asked_for()
         ends = [now, self._shortened.get(system.name, now)]
         for point, grant in self._store.grants().items():
-            if point[0] == system.name and grant.lease > lease:
+            name, _ = point
+            if name == system.name and grant.lease > lease:
                 is_pending = point in self._awarded
                 ends.append(now + kept(grant.lease / 1000) if is_pending else self.expiry(point))
         return max(ends) - now
@@ -265,9 +292,9 @@ class Voter:
         hold-down would cover only its own configured lease (E4).
         """
         name = request.system
-        if name not in self._hashes:
+        if name not in self._voter_hashes:
             return None
-        if request.voters != self._hashes[name]:
+        if request.voters != self._voter_hashes[name]:
             return "uses a different voter list"
         if request.lease > self._leases[name]:
             return f"requests a longer lease ({request.lease} ms)"
@@ -283,36 +310,51 @@ class Voter:
         reply = Reply()
         for datum, number in request.points:
             point = name, datum
-            known = (admitted and datum in self._data[name]) or (datum, number) in prolonged
-            if not known or point in self._store.doubtful:
-                continue
-            history = self._heard(point, sender, number)
-            grant = self._store.grants().get(point)
-            award = PendingGrant(point, Grant(sender, number, request.lease), request.nonce)
-            if number < history.seen or number <= history.over:
-                reply.refused.append((datum, history.seen))
-            elif grant is not None and (grant.node, grant.number) == (sender, number):
-                if grant.lease < request.lease:
-                    reply.awards.append(award)
-                elif point in self._awarded:  # respond to the newest request
-                    self._awarded[point] = self._awarded[point]._replace(nonce=request.nonce)
-                else:
-                    self._promise([point], request.lease, now)
-                    if grant.lease > request.lease:
-                        self._shorten(name, [point], request.lease, now)
-                    reply.granted.append((datum, number))
-            elif any(id != sender for id in self._unleased(point)):
-                reply.refused.append((datum, history.seen))
-            elif grant is None or self._is_over(point, now):
-                reply.awards.append(award)
-            else:
-                reply.refused.append((datum, history.seen))
-                reply.queries.setdefault(grant.node, []).append((datum, grant.number))
-                self._waiting.setdefault(point, {})[sender] = _Waiting(
-                    number, request.lease, request.nonce, now + self._timeout
-                )
-        self._award(reply.awards)
+            is_configured = admitted and datum in self._data[name]
+            is_allowed = is_configured or (datum, number) in prolonged
+            if is_allowed and point not in self._store.doubtful:
+                claim = PendingGrant(point, Grant(sender, number, request.lease), request.nonce)
+                self._decide(claim, reply, now)
+        self._note_awards(reply.awards)
         return reply
+
+    def _decide(self, claim: PendingGrant, reply: Reply, now: float) -> None:
+        """Add the decision on one claim to `reply`; `claim` has the grant that is requested."""
+        point = claim.point
+        _, datum = point
+        sender = claim.grant.node
+        number = claim.grant.number
+        history = self._note_claim(point, sender, number)
+        grant = self._store.grants().get(point)
+        if history.is_obsolete(number):
+            reply.refused.append((datum, history.seen))
+        elif grant is not None and (grant.node, grant.number) == (sender, number):
+            self._renew_grant(grant, claim, reply, now)
+        elif any(holder != sender for holder in self._unleased(point)):
+            reply.refused.append((datum, history.seen))
+        elif grant is None or self._has_expired(point, now):
+            reply.awards.append(claim)
+        else:  # a different claim has the grant: queue this one, and query the holder (E7)
+            reply.refused.append((datum, history.seen))
+            reply.queries.setdefault(grant.node, []).append((datum, grant.number))
+            self._waiting.setdefault(point, {})[sender] = _Waiting(
+                number, claim.grant.lease, claim.nonce, now + self._timeout
+            )
+
+    def _renew_grant(self, grant: Grant, claim: PendingGrant, reply: Reply, now: float) -> None:
+        """Handle a repeated request for the claim that already has `grant`."""
+        point = claim.point
+        system, datum = point
+        lease = claim.grant.lease
+        if grant.lease < lease:  # a longer lease must be on disk first (E4)
+            reply.awards.append(claim)
+        elif point in self._awarded:  # once it is on disk, respond to the newest request
+            self._awarded[point] = self._awarded[point]._replace(nonce=claim.nonce)
+        else:
+            self._promise([point], lease, now)
+            if grant.lease > lease:
+                self._shorten(system, [point], lease, now)
+            reply.granted.append((datum, claim.grant.number))
 
     def renew(self, sender: str, renewal: GrantRenewal, now: float) -> bool | None:
         """Renew all of the sender's grants if their hash matches, and return whether it did.
@@ -335,7 +377,7 @@ class Voter:
         return True
 
     def _digest(self, node: str, system: str, lease: int) -> _GrantDigest:
-        claims = dict(self._claims(node, system, lease))
+        claims = dict(self._renewable_claims(node, system, lease))
         points = [(system, datum) for datum in claims]
         grants = self._store.grants()
         longer = [point for point in points if grants[point].lease > lease]
@@ -357,7 +399,7 @@ class Voter:
             self._store.shorten(covered, lease)
             self._shortened[system] = max(until, self._shortened.get(system, until))
 
-    def _claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
+    def _renewable_claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
         """Yield the claims of `node` that `request` would renew without a disk write."""
         for point, grant in self._store.grants().items():
             name, datum = point
@@ -366,14 +408,16 @@ class Voter:
             if datum not in self._data[name] or point in self._awarded:
                 continue
             history = self._histories.get((point, node))
-            if history is None or history.over < grant.number == history.seen:
+            if history is None or history.released < grant.number == history.seen:
                 yield datum, grant.number
 
     def _drop_digests(self) -> None:
-        self._note_renewals()
+        """Discard the cached digests; every change to grants or histories must call this."""
+        self._apply_renewals()
         self._digests.clear()
 
-    def _note_renewals(self) -> None:
+    def _apply_renewals(self) -> None:
+        """Copy the renewals by hash to the promises of the individual data points."""
         for digest in self._digests.values():
             if digest.renewed is not None:
                 self._promise(digest.points, digest.lease, digest.renewed)
@@ -393,8 +437,8 @@ class Voter:
             grant = self._store.grants().get(point)
             if grant is None and datum not in self._data.get(system, ()):
                 continue
-            history = self._heard(point, sender, number)
-            history.over = max(history.over, number)
+            history = self._note_claim(point, sender, number)
+            history.released = max(history.released, number)
             if grant is not None and grant.node == sender and grant.number <= number:
                 freed.append(point)
                 self._awarded.pop(point, None)
@@ -409,8 +453,8 @@ class Voter:
     def next_expiry(self, points: Iterable[Point] | None = None) -> float | None:
         """Return the next expiry that a claimant awaits, among `points` or all grants, or None."""
         grants = self._store.grants()
-        wanted = self._waiting if points is None else filter(self._waiting.__contains__, points)
-        awaited = (one for one in wanted if one in grants and one not in self._awarded)
+        contested = self._waiting if points is None else filter(self._waiting.__contains__, points)
+        awaited = (point for point in contested if point in grants and point not in self._awarded)
         return min(map(self.expiry, awaited), default=None)
 
     def settle(self, awards: Iterable[PendingGrant], now: float) -> list[PendingGrant]:
@@ -418,7 +462,7 @@ class Voter:
 
         Their leases start now even if the write failed, because they may have reached the disk.
         """
-        wanted = []
+        current = []
         self._drop_digests()
         for award in awards:
             latest = self._awarded.get(award.point)
@@ -426,51 +470,59 @@ class Voter:
                 del self._awarded[award.point]
                 self._answered[award.point] = now
                 self._promised[award.point] = now + kept(award.grant.lease / 1000)
-                wanted.append(latest)
-        return wanted
+                current.append(latest)
+        return current
 
-    def _award(self, awards: Iterable[PendingGrant]) -> None:
+    def _note_awards(self, awards: Iterable[PendingGrant]) -> None:
         self._drop_digests()
         self._awarded.update((award.point, award) for award in awards)
 
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
-        # A request that cannot be granted is dropped; its claimant will repeat it.
+        """Award those of `points` that are free to waiting claimants, and return the awards.
+
+        A request that cannot be granted is dropped; its claimant will repeat it.
+        """
         if self.abstains(now):
             self._waiting.clear()
             return []
         awards = []
         for point in points:
             waiting = self._waiting.get(point, {})
-            for node in [node for node, one in waiting.items() if now > one.until]:
+            for node in [node for node, request in waiting.items() if now > request.until]:
                 del waiting[node]
             grant = self._store.grants().get(point)
-            free = grant is None or self._is_over(point, now)
-            grantable = point[1] in self._data.get(point[0], ())
-            if not grantable or (free and point in self._store.doubtful):
+            is_free = grant is None or self._has_expired(point, now)
+            if not self._is_grantable(point) or (is_free and point in self._store.doubtful):
                 waiting.clear()
-            elif free:
-                for node, one in list(waiting.items()):
-                    del waiting[node]
-                    history = self._histories[point, node]
-                    if one.number >= history.seen and one.number > history.over:
-                        awards.append(
-                            PendingGrant(point, Grant(node, one.number, one.lease), one.nonce)
-                        )
-                        break
+            elif is_free:
+                award = self._pop_next_claim(point, waiting)
+                if award is not None:
+                    awards.append(award)
             if not waiting:
                 self._waiting.pop(point, None)
-        self._award(awards)
+        self._note_awards(awards)
         return awards
 
-    def _heard(self, point: Point, node: str, number: ClaimNumber) -> _History:
+    def _pop_next_claim(self, point: Point, waiting: dict[str, _Waiting]) -> PendingGrant | None:
+        """Remove requests from `waiting` up to the first valid one, and return a grant for it."""
+        for node, request in list(waiting.items()):
+            del waiting[node]
+            if not self._histories[point, node].is_obsolete(request.number):
+                grant = Grant(node, request.number, request.lease)
+                return PendingGrant(point, grant, request.nonce)
+        return None
+
+    def _note_claim(self, point: Point, node: str, number: ClaimNumber) -> _History:
+        """Record that a node has used a claim number, and return its history for the data point."""
         history = self._histories.setdefault((point, node), _History(NONE, NONE))
         history.seen = max(history.seen, number)
         self._drop_digests()
         return history
 
-    def _is_over(self, point: Point, now: float) -> bool:
+    def _has_expired(self, point: Point, now: float) -> bool:
+        """Return whether all promises for an existing grant have ended; an award has not begun."""
         return point not in self._awarded and now >= self.expiry(point)
 
     def _last_answer(self, point: Point) -> float:
-        self._note_renewals()
+        self._apply_renewals()
         return self._answered[point]

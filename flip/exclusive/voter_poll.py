@@ -34,7 +34,8 @@ class _Poll:
     """The open poll of one system's voters.
 
     :ivar answered: when each voter has answered.
-    :ivar wanted: whether anything has waited for it since the last review.
+    :ivar wanted: whether `confirm` was called since the last review.
+    :ivar overdue: whether it has been open for `PATIENCE` or longer.
     """
 
     nonce: int
@@ -45,14 +46,16 @@ class _Poll:
 
     def silent(self, now: float, seconds: float = STUCK) -> list[str]:
         """Return the voters that have not answered in the last `seconds`."""
-        return [id for id in self.voters if now - self.answered.get(id, -math.inf) >= seconds]
+        return [
+            voter for voter in self.voters if now - self.answered.get(voter, -math.inf) >= seconds
+        ]
 
 
 class VoterPoll:
     """The polls of this node's exclusive systems.
 
     :param boot: this run's boot ID, which keeps an answer to an earlier run from matching.
-    :ivar observers: called with a system's name when whatever waits must call `confirm` again.
+    :ivar observers: called with a system's name when a waiting handover must call `confirm` again.
     """
 
     def __init__(
@@ -108,18 +111,20 @@ class VoterPoll:
         self._count(sender, answer.system, answer.nonce)
 
     def _count(self, voter: str, system: str, nonce: int) -> None:
+        """Count a voter's answer, and allow the release once a majority has answered recently."""
         poll = self._polls.get(system)
         if poll is None or poll.nonce != nonce:
             return
         now = self._clock.seconds()
         poll.answered[voter] = now
-        if len(poll.voters) - len(poll.silent(now)) >= majority(len(poll.voters)):
+        recent_answers = len(poll.voters) - len(poll.silent(now))
+        if recent_answers >= majority(len(poll.voters)):
             self._valid_until[system] = now + VALID
             self._close(system)
             call_each(self.observers, system)
 
     def _review(self, system: str) -> None:
-        """End a poll for which nothing waits, as after `flip undrain`."""
+        """Mark a poll as overdue, or end it if no handover waits, as after `flip undrain`."""
         poll = self._polls[system]
         if poll.wanted:
             poll.wanted = False
