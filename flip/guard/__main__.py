@@ -1,7 +1,9 @@
 """Entry point of the guard process: ``python -IS .../flip/guard NODE LOCK [PRIORITY]``.
 
-Standard input is the connection to the daemon. The guard imports no third-party package, not even
-Twisted, so that it starts in about 30 ms and stays small.
+The guard (lease watchdog) runs the hooks of exclusive systems, and releases their resources on time
+even if the daemon fails. `flip.guard.link` starts it, with the connection to the daemon as its
+standard input. The guard imports no third-party package, not even Twisted, so that it starts in
+about 30 ms and stays small.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from flip.process.spool import Spool
 
+# The directory that contains the package `flip`.
 ROOT = os.path.dirname(os.path.realpath(__file__))
 for _ in range(2):
     ROOT = os.path.dirname(ROOT)
@@ -35,36 +38,38 @@ def main() -> None:
     from flip.process import realtime
     from flip.programs.protection import expose
 
-    node, lock, *priority = sys.argv[1:]
-    with suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
-        name.write("flip-guard")
-    missing = realtime.enter(int(priority[0])) if priority else None
+    node, lock_path, *priority = sys.argv[1:]
+    with suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as process_name:
+        process_name.write("flip-guard")
+    realtime_problem = realtime.enter(int(priority[0])) if priority else None
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(OSError, ValueError):
         # All data points may be released at once, and each hook needs three descriptors.
-        resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+        _, hard_limit = limits
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
     def prepare() -> None:
         _restore_limits(niceness, limits)
         expose()
 
-    clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+    clock_id = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     loop = Loop(
-        lambda: time.clock_gettime(clock),
+        lambda: time.clock_gettime(clock_id),
         socket.socket(fileno=os.dup(0)),
-        lock,
+        lock_path,
         os.environb,
         lambda text: _log_line(node, text),
         prepare,
     )
     with open(os.devnull, "rb") as devnull:
         os.dup2(devnull.fileno(), 0)
-    if missing is not None:
-        loop.note(f"runs without real-time priority: {missing}")
+    if realtime_problem is not None:
+        loop.note(f"runs without real-time priority: {realtime_problem}")
     sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
     loop.run()
-    if _errors.cache_info().currsize:
-        _errors().finish(FLUSH_TIMEOUT)
+    has_logged = _log_spool.cache_info().currsize > 0
+    if has_logged:
+        _log_spool().finish(FLUSH_TIMEOUT)
 
 
 def _raise_priority() -> None:
@@ -90,11 +95,11 @@ def _log_line(node: str, text: str) -> None:
     # journald adds its own timestamp, and reads the severity "warning" from this prefix.
     prefix = "<4>" if is_journal(2, os.environ) else time.strftime("%Y-%m-%dT%H:%M:%S%z ")
     for line in escape_text(text).splitlines():
-        _errors().put(f"{prefix}[flip-guard {node}] {line}\n")
+        _log_spool().put(f"{prefix}[flip-guard {node}] {line}\n")
 
 
 @cache
-def _errors() -> Spool[str]:
+def _log_spool() -> Spool[str]:
     # Created lazily: the guard logs through the daemon for as long as the daemon runs. A thread
     # that hangs on a disk would keep a killed guard's lock from its replacement.
     from threading import Event

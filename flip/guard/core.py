@@ -1,9 +1,15 @@
-"""The guard's logic, free of I/O so that the real process and the simulator can share it.
+"""The logic of the guard (lease watchdog), free of I/O so that the simulator can share it.
 
-At most one hook runs per data point. An armed data point is released when its deadline passes or
-the daemon exits: a running `alive` is killed, and `down` is retried until it succeeds. No hook
-starts before this guard holds the takeover lock, because an earlier guard may still be releasing.
-The `alive` of a fenced data point also requires an armed watchdog device (`DeviceKeeper`).
+The daemon sends *orders*, and the guard answers with *reports* (`flip.guard.messages`). A data
+point is *armed* while it has a deadline, which the daemon extends with each renewal of its lease.
+The rules (E10 to E12 in docs/internals/leases.md) are:
+
+- At most one hook runs per data point.
+- When a deadline passes or the daemon exits, the guard *forces a release*: a running `alive` is
+  killed, and `down` is retried until it succeeds. A later deadline does not call that off.
+- No hook starts before this guard holds the takeover lock, because an earlier guard may still be
+  releasing.
+- The `alive` of a fenced data point also requires an armed watchdog device (`DeviceKeeper`).
 """
 
 from __future__ import annotations
@@ -65,14 +71,15 @@ class GuardCore:
         self._lock = lock
         self._report = report
         self._points: dict[Point, GuardedPoint] = {}
-        self._running: dict[int, RunningCall] = {}
+        self._running: dict[int, RunningCall] = {}  # by call number
         self._pending: dict[Point, None] = {}  # ordered set of points that may have a hook to start
         self._deferred: dict[Point, float] = {}  # the time at which each of these is pending again
         # The number of consecutive timeouts, per data point and event (`alive` or `down`).
         self._timeouts: dict[tuple[Point, str], int] = {}
-        self._earliest: float | None = None  # a lower bound on all deadlines
-        self._count = 0
-        self._lost = self._host_stopping = False
+        self._earliest_deadline: float | None = None  # a lower bound on all deadlines
+        self._last_call_number = 0
+        self._daemon_exited = False
+        self._host_stopping = False
 
     @property
     def armed(self) -> bool:
@@ -87,12 +94,13 @@ class GuardCore:
         """
         if self._keeper.holds_device:
             return False  # at the end of a shutdown, systemd would open it and postpone the reset
-        return not self.armed or (self._host_stopping and self._lost and not self._running)
+        only_retries_left = self._daemon_exited and not self._running
+        return not self.armed or (self._host_stopping and only_retries_left)
 
     @property
     def finished(self) -> bool:
         """True if the daemon has exited and nothing is left to release."""
-        return self._lost and not self.armed and not self._keeper.needs_lock
+        return self._daemon_exited and not self.armed and not self._keeper.needs_lock
 
     def receive(self, order: Order) -> None:
         """Handle an order from the daemon."""
@@ -115,7 +123,8 @@ class GuardCore:
             case Kill():
                 self._kill(order.point)
             case HostStopping():
-                self._host_stopping = self._keeper.keep_open = True
+                self._host_stopping = True
+                self._keeper.keep_open = True
             case GuardPing():
                 self._report(GuardPong(order.number))
             case _:
@@ -123,7 +132,7 @@ class GuardCore:
 
     def lost(self) -> None:
         """Handle the daemon's exit: release every armed data point and drop queued orders."""
-        self._lost = True
+        self._daemon_exited = True
         self._keeper.retire()
         for point, state in list(self._points.items()):
             state.orders.clear()
@@ -140,9 +149,9 @@ class GuardCore:
         :param last_line: the last line of the hook's output.
         """
         running = self._running[number]
-        why = running.escalation.verdict or failure
+        reason = running.escalation.verdict or failure
         step = running.step
-        running.group_call.ended(None if why is None else failed(step, why, last_line))
+        running.group_call.ended(None if reason is None else failed(step, reason, last_line))
         self._lock.ended((step.system, step.datum))
         self._proceed(running)
 
@@ -153,57 +162,70 @@ class GuardCore:
             After a stall, an unread order may already have renewed an expired deadline.
         """
         now = self._clock() if now is None else now
-        if self._earliest is not None and now >= self._earliest:
+        if self._earliest_deadline is not None and now >= self._earliest_deadline:
             self._check_deadlines(now)
-        for running in [
-            running for running in self._running.values() if running.escalation.due <= now
-        ]:
+        overdue = [running for running in self._running.values() if running.escalation.due <= now]
+        for running in overdue:
             self._escalate(running)
         for point in [point for point, at in self._deferred.items() if at <= now]:
             del self._deferred[point]
             self._pending[point] = None
-        wanted = self._needs_lock()
-        locked = wanted and self._lock.take(now, self._note)
+        self._act_under_lock(now)
+
+    def _act_under_lock(self, now: float) -> None:
+        """Take the lock if there is work, start hooks and tend the device, and unlock if idle."""
+        needs_lock = self._needs_lock()
+        locked = needs_lock and self._lock.take(now, self._note)
         self._keeper.act(locked=locked)
         if locked:
-            self._start(now)
+            self._start_pending(now)
             self._keeper.act(locked=True)  # an `alive` may have armed the device
-        elif wanted and self._lost and not self._running and self._lock.denied(now):
+        elif needs_lock and self._is_superseded(now):
             self._abandon()
         if not self._needs_lock():
             self._lock.give_up()
             self._keeper.unlocked()
 
+    def _is_superseded(self, now: float) -> bool:
+        """Return whether the daemon has exited, no hook runs, and a newer guard has the lock."""
+        return self._daemon_exited and not self._running and self._lock.denied(now)
+
     def due(self) -> float | None:
         """Return when `act` must be called next, or None if only an event can create work."""
         times = [running.escalation.due for running in self._running.values()]
         times += self._deferred.values()
-        if self._earliest is not None:
-            times.append(self._earliest)
+        if self._earliest_deadline is not None:
+            times.append(self._earliest_deadline)
         if self._needs_lock() and (self._pending or not self._lock.held):
             times.append(self._lock.next_attempt(self._clock()))
-        if (device := self._keeper.due(locked=self._lock.held)) is not None:
-            times.append(device)
+        device_due = self._keeper.due(locked=self._lock.held)
+        if device_due is not None:
+            times.append(device_due)
         return min(times, default=None)
 
     def _arm(self, order: Arm) -> None:
         self._keeper.serve_until(order.deadlines)
         for call in order.downs:
             self._state((call.system, call.datum)).down = call
-        for point, at in order.deadlines:
+        for point, deadline in order.deadlines:
             state = self._state(point)
-            if state.release_cause is None and state.release_duration is None:
-                state.at = at
-                self._expect(at)
+            was_forced = state.release_cause is not None or state.release_duration is not None
+            if not was_forced:
+                state.at = deadline
+                self._watch_deadline(deadline)
 
-    def _expect(self, at: float) -> None:
-        self._earliest = at if self._earliest is None else min(self._earliest, at)
+    def _watch_deadline(self, deadline: float) -> None:
+        self._earliest_deadline = (
+            deadline if self._earliest_deadline is None else min(self._earliest_deadline, deadline)
+        )
 
     def _disarm(self, points: Iterable[Point]) -> None:
         for point in points:
             state = self._points.get(point)
             if state is not None:
-                state.at = state.release_cause = state.release_duration = None
+                state.at = None
+                state.release_cause = None
+                state.release_duration = None
                 state.failures = 0
                 if state.running is not None:
                     state.running.disarmed = True
@@ -214,11 +236,12 @@ class GuardCore:
                 self._forget_idle(point, state)
 
     def _run(self, order: Run) -> None:
+        """Queue a hook. A `down` shares the result of one that is running or was forced."""
         call = order.call
         point = call.system, call.datum
         state = self._state(point)
         if call.event == "down":
-            if state.release_duration is not None:
+            if state.release_duration is not None:  # a forced release has already done it
                 self._report(Ended(order.number, None, state.release_duration))
                 return
             if state.running is not None and state.runs("down"):
@@ -228,47 +251,48 @@ class GuardCore:
         state.orders.append(order)
         refusal = state.refusal(self._clock())
         if refusal is not None:
-            self._refuse(state, refusal)
+            self._refuse_alives(state, refusal)
         self._pending[point] = None
 
     def _kill(self, point: Point) -> None:
         state = self._points.get(point)
         if state is None:
             return
-        self._refuse(state, "cancelled")
+        self._refuse_alives(state, "cancelled")
         self._kill_alive(state, "the lease was lost")
         self._forget_idle(point, state)
 
     def _check_deadlines(self, now: float) -> None:
-        self._earliest = None
+        """Force the release of each expired data point, and find the next deadline."""
+        self._earliest_deadline = None
         for point, state in self._points.items():
             if state.at is None:
                 continue
             if state.at > now:
-                self._expect(state.at)
+                self._watch_deadline(state.at)
             elif not state.runs("down"):
                 self._force_release(point, state, PASSED)  # otherwise that `down`'s result decides
 
-    def _force_release(self, point: Point, state: GuardedPoint, why: str) -> None:
+    def _force_release(self, point: Point, state: GuardedPoint, reason: str) -> None:
         state.at = None
-        state.release_cause = why
+        state.release_cause = reason
         state.failures = 0
-        self._report(ForcedRelease(point, ReleaseStage.BEGAN, why))
-        self._refuse(state, why)
-        self._kill_alive(state, why)
+        self._report(ForcedRelease(point, ReleaseStage.BEGAN, reason))
+        self._refuse_alives(state, reason)
+        self._kill_alive(state, reason)
         self._pending[point] = None
 
-    def _kill_alive(self, state: GuardedPoint, why: str) -> None:
+    def _kill_alive(self, state: GuardedPoint, reason: str) -> None:
         running = state.running
         if running is not None and state.runs("alive"):
-            signal = running.kill(self._clock(), why)
+            signal = running.kill(self._clock(), reason)
             if signal is not None:
                 self._hooks.signal(running.number, signal)
 
-    def _refuse(self, state: GuardedPoint, why: str) -> None:
+    def _refuse_alives(self, state: GuardedPoint, reason: str) -> None:
         """Fail every queued `alive` of a data point."""
         for order in state.take_orders("alive"):
-            self._report(Ended(order.number, f"{order.call.hook.name}: {why}", 0.0))
+            self._report(Ended(order.number, f"{order.call.hook.name}: {reason}", 0.0))
 
     def _escalate(self, running: RunningCall) -> None:
         signal = running.escalate(self._clock())
@@ -281,32 +305,33 @@ class GuardCore:
                 f" (uninterruptible sleep, state D?); {step.datum} is blocked until it exits"
             )
 
-    def _start(self, now: float) -> None:
-        room = BATCH
+    def _start_pending(self, now: float) -> None:
+        """Start the hooks of up to `BATCH` pending data points. Requires the lock."""
+        starts_left = BATCH
         for point in list(self._pending):
-            if not room:
+            if not starts_left:
                 return
             del self._pending[point]
             state = self._points.get(point)
             if state is None or state.running is not None:
                 continue
-            blocked = self._lock.blocked_until(point, now)
-            if blocked is not None:
-                self._deferred[point] = blocked
-            elif self._next(point, state, now):
-                room -= 1
+            blocked_until = self._lock.blocked_until(point, now)
+            if blocked_until is not None:
+                self._deferred[point] = blocked_until
+            elif self._start_next(point, state, now):
+                starts_left -= 1
 
-    def _next(self, point: Point, state: GuardedPoint, now: float) -> bool:
-        """Start a data point's next hook, if any, and return whether there was one."""
+    def _start_next(self, point: Point, state: GuardedPoint, now: float) -> bool:
+        """Start a data point's next hook, if any, and return whether there was one.
+
+        A requested `down` comes first, then that of a forced release, then an `alive`.
+        """
         downs = state.take_orders("down")
         if downs:
             self._launch(point, state, downs[0].call, downs)
             return True
-        if (
-            state.release_cause is not None
-            and state.down is not None
-            and point not in self._deferred
-        ):
+        forced_down_due = state.release_cause is not None and point not in self._deferred
+        if forced_down_due and state.down is not None:
             self._launch(point, state, state.down, [])
             return True
         alives = state.take_orders("alive")
@@ -322,11 +347,13 @@ class GuardCore:
         return False
 
     def _launch(self, point: Point, state: GuardedPoint, call: HookCall, orders: list[Run]) -> None:
-        self._count += 1
+        """Start a call, whose result answers `orders`; a forced release has none."""
+        self._last_call_number += 1
         timeout = extended(call.timeout, self._timeouts.get((point, call.event), 0))
         call = call._replace(timeout=timeout)
-        running = RunningCall(self._count, call, self._clock(), orders)
-        state.running = self._running[running.number] = running
+        running = RunningCall(self._last_call_number, call, self._clock(), orders)
+        state.running = running
+        self._running[running.number] = running
         self._deferred.pop(point, None)
         self._proceed(running)
 
@@ -341,7 +368,7 @@ class GuardCore:
                 running.group_call.ended(None)
                 continue
             else:
-                failure = self._begin(running, step)
+                failure = self._start_program(running, step)
             if failure is None:
                 return
             running.group_call.ended(failure)
@@ -353,7 +380,7 @@ class GuardCore:
         refusal = state.refusal(self._clock()) or self._keeper.admit(point)
         return refusal or state.refusal(self._clock())  # arming takes time
 
-    def _begin(self, running: RunningCall, step: HookCall) -> str | None:
+    def _start_program(self, running: RunningCall, step: HookCall) -> str | None:
         """Start one program and report its PID; return the error if it cannot be started."""
         if not step.hook.argv:
             return no_executable(step)
@@ -373,44 +400,49 @@ class GuardCore:
             self._report(Started(order.number, pid))
         return None
 
-    def _finish(self, running: RunningCall, reason: str | None) -> None:
+    def _finish(self, running: RunningCall, failure: str | None) -> None:
+        """Report the result of a call, and update its data point; `failure` is None on success."""
         call = running.call
         now = self._clock()
         point = call.system, call.datum
         state = self._points[point]
         del self._running[running.number]
         state.running = None
-        kind = point, call.event
+        timeout_key = point, call.event
         if running.late:
-            self._timeouts[kind] = self._timeouts.get(kind, 0) + 1
-        elif reason is None:
-            self._timeouts.pop(kind, None)
-        if call.event == "down" and reason is None:
+            self._timeouts[timeout_key] = self._timeouts.get(timeout_key, 0) + 1
+        elif failure is None:
+            self._timeouts.pop(timeout_key, None)
+        if call.event == "down" and failure is None:
             self._keeper.released(point)
         for order in running.orders:
-            self._report(Ended(order.number, reason, now - running.began))
+            self._report(Ended(order.number, failure, now - running.began))
         if call.event == "down":
             if running.disarmed and state.at is not None:
-                self._expect(state.at)  # it belongs to the next claim, whose `alive` is queued
-            elif reason is None:
+                self._watch_deadline(
+                    state.at
+                )  # it belongs to the next claim, whose `alive` is queued
+            elif failure is None:
                 self._released(point, state, now - running.began)
             else:
-                self._down_failed(point, state, reason, now)
+                self._down_failed(point, state, failure, now)
         if point not in self._deferred:
             self._pending[point] = None
         self._forget_idle(point, state)
 
     def _released(self, point: Point, state: GuardedPoint, duration: float) -> None:
+        """Disarm a data point after a successful `down`, which completes any forced release."""
         state.at = None
         if state.release_cause is not None:
             state.release_cause = None
             self._report(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
-            if not self._lost:
+            if not self._daemon_exited:
                 state.release_duration = duration
 
     def _down_failed(self, point: Point, state: GuardedPoint, reason: str, now: float) -> None:
+        """Watch the deadline again after a failed `down`, or retry if the release is forced."""
         if state.at is not None:
-            self._expect(state.at)
+            self._watch_deadline(state.at)
         if state.release_cause is not None:
             state.failures += 1
             self._deferred[point] = now + pause(state.failures)
@@ -421,16 +453,17 @@ class GuardCore:
         # take over.
         if self._running or self._pending or self._keeper.needs_lock:
             return True
-        return not self._lost and (bool(self._deferred) or self.armed)
+        return not self._daemon_exited and (bool(self._deferred) or self.armed)
 
     def _abandon(self) -> None:
+        """Forget all data points, and leave their release and the device to a newer guard."""
         if self.armed:
             self._note("a newer instance has taken over and will release the remaining resources")
         self._keeper.hand_over()
         self._points.clear()
         self._pending.clear()
         self._deferred.clear()
-        self._earliest = None
+        self._earliest_deadline = None
 
     def _state(self, point: Point) -> GuardedPoint:
         return self._points.setdefault(point, GuardedPoint())

@@ -1,4 +1,14 @@
-"""The daemon's side of the guard: sends orders, handles reports and replaces failed guards."""
+"""The daemon's side of the guard: sends orders, handles reports and replaces failed guards.
+
+The guard (lease watchdog) is a child process that runs the hooks of exclusive systems, and runs
+`down` when a lease's deadline passes. Three things can take that role (E10 and E11 in
+docs/internals/leases.md):
+
+- The *active* guard receives all orders, and is the only guard that runs hooks.
+- A *standby* is started while the active guard is silent. It receives only the deadlines, and
+  replaces the active guard if it responds first.
+- The *fallback* runs `down` in the daemon itself when no guard can do so in time.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +49,9 @@ from flip.timers import Timers
 STANDBY_AFTER = 5.0  # seconds without a response before a standby guard is started
 ABSENCE = 10.0  # seconds without a responsive guard before other nodes should take over
 CHECK_INTERVAL = 0.05  # seconds between deadline checks while no guard responds
-FIRST_PAUSE, LONGEST_PAUSE = 0.05, 5.0  # backoff, in seconds, after a guard fails to start
+# The backoff, in seconds, after a guard fails to start.
+FIRST_PAUSE = 0.05
+LONGEST_PAUSE = 5.0
 
 _log = Logger()
 
@@ -49,12 +61,12 @@ Connect = Callable[[Callable[[Report], None], Callable[[], None]], GuardLink]
 def longest_hook(config: Config) -> float | None:
     """Return the longest hook timeout of this node's guarded systems, or None if it has none."""
     systems = (config.systems[name] for name in config.me.systems)
-    timeouts = (one.hook_timeout for one in systems if one.guarded)
+    timeouts = (system.hook_timeout for system in systems if system.guarded)
     return max(timeouts, default=None)
 
 
 @dataclass(slots=True)
-class _Ordered:
+class _OrderedHook:
     """A hook that was requested from the guard and has not finished.
 
     :ivar pid: the hook's PID while a guard runs it.
@@ -97,12 +109,12 @@ class RemoteGuard:
         longest: float,
         device: DeviceAccess | None = None,
     ) -> None:
-        self.fencing = fencing = None if device is None else Fencing(clock.seconds, device)
+        self.fencing = None if device is None else Fencing(clock.seconds, device)
         self._clock = clock
         self._connect = connect
         self._longest = longest
         self._fallback = FallbackGuard(
-            clock, runner, lock, longest, self._on_fallback_release, fencing
+            clock, runner, lock, longest, self._on_fallback_release, self.fencing
         )
         self._active: GuardHandle | None = None  # the guard that runs the hooks
         self._standby: GuardHandle | None = None  # started in case the active guard never responds
@@ -111,37 +123,40 @@ class RemoteGuard:
         self._armed: dict[Point, Deadline] = {}
         self._released_by_guard: set[Point] = set()  # force-released, and remembered, by the guard
         self._released_here: dict[Point, float] = {}  # released by the fallback, with the duration
-        self._ordered: dict[int, _Ordered] = {}
-        self._count = self._tries = self._restarts = 0
+        self._ordered: dict[int, _OrderedHook] = {}  # by order number
+        self._last_order_number = 0
+        self._failed_starts = 0  # since a guard last responded
+        self._restarts = 0
         self._problem: str | None = None
-        self._missing = 0.0  # seconds without a responsive guard, not counting daemon stalls
-        self._missing_updated = 0.0  # the time of the last update of that count
+        self._absent_seconds = 0.0  # without a responsive guard, not counting daemon stalls
+        self._absence_counted_at = 0.0
         self._absence_observers: list[Callable[[bool], None]] = []
         self._release_observers: list[Callable[[ForcedRelease], None]] = []
         self._problem_observers: list[Callable[[str | None], None]] = []
 
     def switch(self, longest: float) -> None:
         """Raise the longest hook timeout. It never drops, because older hooks may still run."""
-        longest = self._longest = max(longest, self._longest)
-        self._fallback.switch(longest)
+        self._longest = max(longest, self._longest)
+        self._fallback.switch(self._longest)
         for handle in self._handles():
-            handle.link.send(Begin(longest))
+            handle.link.send(Begin(self._longest))
 
     def use_device(self, configured: str | None, leases: Mapping[str, float]) -> None:
         """Apply the settings of the fenced systems; see `Fencing.switch`."""
         if self.fencing is not None:
             self.fencing.switch(configured, leases)
             for handle in self._handles():
-                self._brief(handle)
+                self._send_device_settings(handle)
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a hook; see `Guard.run`."""
         if call.event == "down" and (call.system, call.datum) in self._released_here:
             return succeed(HookResult(self._released_here[call.system, call.datum]))
-        self._count += 1
-        ordered = self._ordered[self._count] = _Ordered(call)
+        self._last_order_number += 1
+        ordered = _OrderedHook(call)
+        self._ordered[self._last_order_number] = ordered
         if self._active is not None:
-            self._active.send(Run(self._count, call))
+            self._active.send(Run(self._last_order_number, call))
             self._schedule_check()
         return ordered.done
 
@@ -205,7 +220,8 @@ class RemoteGuard:
     def condition(self) -> GuardHealth:
         """The guard's current state."""
         active = self._active
-        pid, ready = (None, False) if active is None else (active.link.pid, active.ready)
+        pid = None if active is None else active.link.pid
+        ready = active is not None and active.ready
         return GuardHealth(pid, ready, len(self._armed), self._restarts, self._problem)
 
     def start(self) -> None:
@@ -226,8 +242,9 @@ class RemoteGuard:
     def _handles(self) -> list[GuardHandle]:
         return [handle for handle in (self._active, self._standby) if handle is not None]
 
-    def _brief(self, handle: GuardHandle) -> None:
-        if (fencing := self.fencing) is not None and fencing.wanted:
+    def _send_device_settings(self, handle: GuardHandle) -> None:
+        fencing = self.fencing
+        if fencing is not None and fencing.wanted:
             ends = tuple(fencing.keeper.ends.items())
             handle.send(messages.UseDevice(fencing.path, fencing.wanted, ends))
             self._schedule_check()
@@ -236,7 +253,9 @@ class RemoteGuard:
         """Note and return the ends of the fenced leases among some deadlines."""
         if self.fencing is None:
             return {}
-        ends = {point: one.end for point, one in deadlines.items() if one.end is not None}
+        ends = {
+            point: deadline.end for point, deadline in deadlines.items() if deadline.end is not None
+        }
         if ends:
             self.fencing.keeper.extend(ends)
             self.fencing.keeper.serve_until((point, deadlines[point].at) for point in ends)
@@ -272,7 +291,7 @@ class RemoteGuard:
 
     def _spawn(self) -> GuardHandle | None:
         """Start a guard and send it the deadlines; on failure, retry later and return None."""
-        spawned: list[GuardHandle] = []
+        spawned: list[GuardHandle] = []  # the callbacks need the handle, which needs the link
         try:
             link = self._connect(
                 lambda report: self._received(spawned[0], report), lambda: self._lost(spawned[0])
@@ -283,16 +302,16 @@ class RemoteGuard:
             return None
         handle = GuardHandle(self._clock, link, self._longest)
         spawned.append(handle)
-        self._brief(handle)
+        self._send_device_settings(handle)
         handle.arm(self._armed)
         handle.ping()
         return handle
 
     def _start_later(self) -> None:
-        self._tries += 1
+        self._failed_starts += 1
         # Not `backoff`: a running daemon of an earlier version may import this module, and its
         # `flip.durations` lacks that function.
-        wait = min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._tries - 1, 16))
+        wait = min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._failed_starts - 1, 16))
         if self._active is None:
             self._timers.start(wait, self._start)
 
@@ -314,29 +333,38 @@ class RemoteGuard:
                 if active.awaiting_pong:
                     self._schedule_check()
                 return
-        late = {point: one.down for point, one in self._armed.items() if one.at <= now}
+        overdue = {point: armed.down for point, armed in self._armed.items() if armed.at <= now}
         self._count_absence(now)
-        if self._missing >= PATIENCE:
+        if self._absent_seconds >= PATIENCE:
             self._stand_in()
-        if self._missing >= ABSENCE:
+        if self._absent_seconds >= ABSENCE:
             self._refuse_alives()
         starting = active is None or not active.ready
-        if self._missing >= (PATIENCE if starting else ABSENCE):
+        if self._absent_seconds >= (PATIENCE if starting else ABSENCE):
             # Queued `down` hooks clean up after an earlier run or unblock peers, so run them too.
-            downs = (one for one in self._ordered.values() if one.call.event == "down")
-            late |= {one.point: one.call for one in downs}
-        if late:
-            if active is not None and active.ready and not active.dismissed:
-                # Kill the guard: if it woke up, its hooks would race with the fallback's.
-                self._set_problem(
-                    "missed a deadline; the daemon runs the down hooks itself and restarts it"
-                )
-                active.dismiss()
-            self._fallback.force_release(late)
-        elif active is not None and self._standby is None and self._needs_standby(active, now):
-            self._set_problem(f"no response for {active.ping_age:.0f} s; starting a standby")
-            self._standby = self._spawn()
+            overdue |= self._ordered_downs()
+        if overdue:
+            self._release_here(active, overdue)
+        elif active is not None:
+            self._start_standby_if_due(active, now)
         self._schedule_check()
+
+    def _ordered_downs(self) -> dict[Point, HookCall]:
+        return {
+            ordered.point: ordered.call
+            for ordered in self._ordered.values()
+            if ordered.call.event == "down"
+        }
+
+    def _release_here(self, silent: GuardHandle | None, downs: Mapping[Point, HookCall]) -> None:
+        """Run `down` hooks in the daemon, in place of a guard that is silent or missing."""
+        if silent is not None and silent.ready and not silent.dismissed:
+            # Kill the guard: if it woke up, its hooks would race with the fallback's.
+            self._set_problem(
+                "missed a deadline; the daemon runs the down hooks itself and restarts it"
+            )
+            silent.dismiss()
+        self._fallback.force_release(downs)
 
     def _refuse_alives(self) -> None:
         """Fail the queued `alive` hooks, whose claims keep other nodes from taking over."""
@@ -348,24 +376,25 @@ class RemoteGuard:
 
     def _count_absence(self, now: float) -> None:
         """Add to the time without a guard, and notify the observers when it reaches `ABSENCE`."""
-        before = self._missing
-        self._missing += min(now - self._missing_updated, 2 * CHECK_INTERVAL)
-        self._missing_updated = now
-        if before < ABSENCE <= self._missing:
+        before = self._absent_seconds
+        self._absent_seconds += min(now - self._absence_counted_at, 2 * CHECK_INTERVAL)
+        self._absence_counted_at = now
+        if before < ABSENCE <= self._absent_seconds:
             call_each(self._absence_observers, True)
 
     def _end_absence(self) -> None:
-        missing = self._missing
-        self._missing = 0.0
-        if missing >= ABSENCE:
+        absent_seconds = self._absent_seconds
+        self._absent_seconds = 0.0
+        if absent_seconds >= ABSENCE:
             call_each(self._absence_observers, False)
 
-    def _needs_standby(self, active: GuardHandle, now: float) -> bool:
-        """Return whether to start a standby for a guard that seems stopped, not just slow."""
-        if not active.ready or active.ping_age < STANDBY_AFTER or now < self._no_standby_before:
-            return False
-        self._no_standby_before = now + STANDBY_AFTER
-        return True
+    def _start_standby_if_due(self, active: GuardHandle, now: float) -> None:
+        """Start a standby for a guard that seems stopped, not just slow."""
+        seems_stopped = active.ready and active.ping_age >= STANDBY_AFTER
+        if self._standby is None and seems_stopped and now >= self._no_standby_before:
+            self._no_standby_before = now + STANDBY_AFTER
+            self._set_problem(f"no response for {active.ping_age:.0f} s; starting a standby")
+            self._standby = self._spawn()
 
     def _dismiss_standby(self) -> None:
         """Kill the standby, which is safe because only the active guard runs hooks."""
@@ -406,7 +435,7 @@ class RemoteGuard:
         if not handle.dismissed:
             self._set_problem("exited unexpectedly; restarting it")
         if handle.ready:
-            self._tries = 0
+            self._failed_starts = 0
             self._start()
         else:
             self._start_later()
@@ -421,6 +450,7 @@ class RemoteGuard:
             self._handle_report(report)
 
     def _answered(self, handle: GuardHandle) -> None:
+        """Handle a guard's response to a ping; of two guards, only the first to respond stays."""
         if handle is self._standby:
             if self._active is not None and self._active.ping_age >= PATIENCE:
                 self._active.dismiss()  # the standby is promoted when the connection closes
@@ -429,7 +459,7 @@ class RemoteGuard:
             return
         if handle.dismissed:
             return  # sent before the guard was killed
-        self._tries = 0
+        self._failed_starts = 0
         self._end_absence()
         if not handle.awaiting_pong:
             self._timers.cancel(self._check_after_io)
@@ -465,10 +495,12 @@ class RemoteGuard:
                 assert_never(report)
 
     def _ended(self, ended: Ended) -> None:
+        """Fire the result of an ordered hook, unless that has already been done."""
         ordered = self._ordered.pop(ended.number, None)
         if ordered is None:
             return
         if ended.failure is None:
+            # A data point that an earlier run left fenced has no claim whose end would disarm it.
             ends = {} if self.fencing is None else self.fencing.keeper.ends
             if ordered.call.event == "down" and ends.get(ordered.point) == LEFTOVER:
                 self.disarm((ordered.point,))
@@ -476,9 +508,9 @@ class RemoteGuard:
         else:
             ordered.done.errback(HookFailed(ended.failure))
 
-    def _fail(self, number: int, why: str) -> None:
+    def _fail(self, number: int, reason: str) -> None:
         ordered = self._ordered.pop(number)
-        ordered.done.errback(HookFailed(f"{ordered.call.hook.name}: {why}", refused=True))
+        ordered.done.errback(HookFailed(f"{ordered.call.hook.name}: {reason}", refused=True))
 
     def _on_fallback_release(self, step: ForcedRelease) -> None:
         """Handle a stage of a fallback release, and resolve the data point's open orders."""

@@ -1,4 +1,8 @@
-"""The Linux watchdog device, and the file that records that this node has armed it."""
+"""The Linux watchdog device, and the file that records that this node has armed it.
+
+Once opened (*armed*), the device resets the host unless it is *fed* within its timeout. This module
+only performs the system calls; `flip.guard.device_keeper` decides when they are safe.
+"""
 
 from __future__ import annotations
 
@@ -21,22 +25,23 @@ ALIAS = 10, 130  # the device number of /dev/watchdog, which stands for watchdog
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 OTHER_DRIVER = "if its driver is ipmi_watchdog, set watchdog_device to a different device"
 
-INFO = struct.Struct("II32s")
+INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
 NUMBER = struct.Struct("i")
-MAGIC_CLOSE, DISABLE = 0x0100, 0x0001  # WDIOF_MAGICCLOSE and WDIOS_DISABLECARD
+MAGIC_CLOSE = 0x0100  # WDIOF_MAGICCLOSE
+DISABLE = 0x0001  # WDIOS_DISABLECARD
 
 
-def _request(number: int, size: int, *, writes: bool = False) -> int:
+def _ioctl_number(number: int, size: int, *, writes: bool = False) -> int:
     """Return the number of a watchdog ioctl that reads a structure, and may also write it."""
-    unusual = os.uname().machine.startswith(("ppc", "mips", "sparc", "alpha"))
-    read, write = (1 << 30, 1 << 31) if unusual else (1 << 31, 1 << 30)
+    bits_swapped = os.uname().machine.startswith(("ppc", "mips", "sparc", "alpha"))
+    read, write = (1 << 30, 1 << 31) if bits_swapped else (1 << 31, 1 << 30)
     return read | (write if writes else 0) | size << 16 | ord("W") << 8 | number
 
 
-GET_SUPPORT = _request(0, INFO.size)
-SET_OPTIONS = _request(4, NUMBER.size)
-SET_TIMEOUT = _request(6, NUMBER.size, writes=True)
-GET_TIMEOUT = _request(7, NUMBER.size)
+GET_SUPPORT = _ioctl_number(0, INFO.size)
+SET_OPTIONS = _ioctl_number(4, NUMBER.size)
+SET_TIMEOUT = _ioctl_number(6, NUMBER.size, writes=True)
+GET_TIMEOUT = _ioctl_number(7, NUMBER.size)
 
 
 def device_path(configured: str | None, environ: Mapping[str, str]) -> str:
@@ -49,16 +54,17 @@ def inspect(path: str) -> Inspection:
 
     :raises UnusableDevice: it is missing, or is not known to be one that can be disarmed.
     """
-    with _explained(path):
-        found = os.stat(path)
-    if not stat.S_ISCHR(found.st_mode):
+    with _as_unusable_device(path):
+        status = os.stat(path)
+    if not stat.S_ISCHR(status.st_mode):
         raise UnusableDevice(f"{path} is not a character device")
-    number = os.major(found.st_rdev), os.minor(found.st_rdev)
+    number = os.major(status.st_rdev), os.minor(status.st_rdev)
     directory = "/sys/dev/char/{}:{}".format(*number)
     if number == ALIAS:
         directory = "/sys/class/watchdog/watchdog0"
     try:
-        nowayout, state = _attribute(directory, "nowayout"), _attribute(directory, "state")
+        nowayout = _attribute(directory, "nowayout")
+        state = _attribute(directory, "state")
         timeout = int(_attribute(directory, "timeout"))
     except (OSError, ValueError):
         raise UnusableDevice(
@@ -86,9 +92,9 @@ def host_problems(path: str, directory: str, leases: Mapping[str, float]) -> dic
 
 
 class LinuxWatchdog:
-    """A `flip.guard.fence.WatchdogDevice`.
+    """A `flip.guard.fence.WatchdogDevice` for Linux.
 
-    :param directory: the node's state directory.
+    :param directory: the node's state directory, which determines where the record is kept.
     """
 
     def __init__(self, directory: str) -> None:
@@ -98,15 +104,16 @@ class LinuxWatchdog:
 
     def inspect(self, path: str) -> Inspection:
         """Examine a device, and this process's permission to open it."""
-        found = inspect(path)
+        inspection = inspect(path)
         if not os.access(path, os.W_OK):
             raise UnusableDevice(_explanation(path, errno.EACCES))
-        return found
+        return inspection
 
     def open(self, path: str) -> None:
         """Open a device that stays armed if this process dies. Hooks do not inherit it."""
-        with _explained(path):
-            self._path, self._fd = path, os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+        with _as_unusable_device(path):
+            self._fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+        self._path = path
         options = 0
         with suppress(OSError):
             options, _, _ = INFO.unpack(fcntl.ioctl(self._fd, GET_SUPPORT, bytes(INFO.size)))
@@ -119,17 +126,17 @@ class LinuxWatchdog:
 
     def set_timeout(self, seconds: int) -> int:
         """Set the shortest timeout from `seconds` on that the driver accepts, and return it."""
-        with _explained(self._path):
-            present = self._ask(GET_TIMEOUT)
-            for request in range(seconds, max(present, seconds + 1)):
+        with _as_unusable_device(self._path):
+            current = self._ioctl(GET_TIMEOUT)
+            for request in range(seconds, max(current, seconds + 1)):
                 with suppress(OSError):  # out of range, or the timeout is fixed
-                    self._ask(SET_TIMEOUT, request)
+                    self._ioctl(SET_TIMEOUT, request)
                     break
-            return self._ask(GET_TIMEOUT)
+            return self._ioctl(GET_TIMEOUT)
 
     def feed(self) -> None:
         """Send a keepalive."""
-        with _explained(self._path):
+        with _as_unusable_device(self._path):
             os.write(self._fd, b"\0")
 
     def close(self, *, disarm: bool) -> None:
@@ -137,7 +144,7 @@ class LinuxWatchdog:
         if disarm:
             # The magic character takes effect late if a hook is between fork and exec.
             with suppress(OSError):
-                self._ask(SET_OPTIONS, DISABLE)
+                self._ioctl(SET_OPTIONS, DISABLE)
             with suppress(OSError):
                 os.write(self._fd, b"V")
         fd = self._fd
@@ -154,7 +161,8 @@ class LinuxWatchdog:
 
     def has_armed(self, path: str) -> bool:
         """Return whether the record names a device."""
-        return (arming := self.recorded()) is not None and arming.path == path
+        arming = self.recorded()
+        return arming is not None and arming.path == path
 
     def record(self, arming: Arming | None) -> None:
         """Replace the record atomically. It need not survive a power loss, so it is not synced."""
@@ -163,27 +171,27 @@ class LinuxWatchdog:
         try:
             if arming is not None:
                 with open(f"{path}.new", "w", encoding="ascii", opener=open_file) as file:
-                    json.dump([_boot(), arming.path, sorted(arming.points)], file)
+                    json.dump([_boot_id(), arming.path, sorted(arming.points)], file)
                 os.replace(file.name, path)
-                obsolete = [other for other in obsolete if other != path]
-            for other in filter(_read_record, obsolete):  # unlink blocks even for a missing file
-                os.unlink(other)
+                obsolete = [old_path for old_path in obsolete if old_path != path]
+            for old_path in filter(_read_record, obsolete):  # unlink blocks even for a missing file
+                os.unlink(old_path)
         except OSError as error:
             raise UnusableDevice(f"{path} cannot be written: {error.strerror}") from None
 
-    def _ask(self, request: int, value: int = 0) -> int:
+    def _ioctl(self, request: int, value: int = 0) -> int:
         return int(NUMBER.unpack(fcntl.ioctl(self._fd, request, NUMBER.pack(value)))[0])
 
 
 def _read_record(path: str) -> Arming | None:
     with suppress(OSError, ValueError, TypeError), open(path, "rb") as file:
         boot, device, points = json.load(file)
-        if boot == _boot():
+        if boot == _boot_id():
             return Arming(device, frozenset((system, datum) for system, datum in points))
     return None
 
 
-def _boot() -> str:
+def _boot_id() -> str:
     return _attribute(*os.path.split(BOOT_ID))
 
 
@@ -201,15 +209,15 @@ def _optional_number(directory: str, name: str) -> int:
 
 
 @contextmanager
-def _explained(path: str) -> Iterator[None]:
+def _as_unusable_device(path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
         raise UnusableDevice(_explanation(path, error.errno or errno.EIO)) from None
 
 
-def _explanation(path: str, number: int) -> str:
-    match number:
+def _explanation(path: str, error_number: int) -> str:
+    match error_number:
         case errno.ENOENT:
             return (
                 f"{path} does not exist, or the service's sandbox hides it; load a watchdog driver,"
@@ -220,4 +228,4 @@ def _explanation(path: str, number: int) -> str:
         case errno.EBUSY:
             return f"{path} {IN_USE}"
         case _:
-            return f"{path}: {os.strerror(number)}"
+            return f"{path}: {os.strerror(error_number)}"

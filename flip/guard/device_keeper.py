@@ -1,13 +1,19 @@
-"""The use of the watchdog device (E12), free of I/O so that the simulator can share it.
+"""The use of the watchdog device, free of I/O so that the simulator can share it.
 
-One rule decides everything: a keepalive is sent only if the reset that it allows still precedes the
-end of every lease under which something may be active here. With nothing active, the device is
-disarmed. Opening the device and setting its timeout count as keepalives. Linux also sends one when
-the device is closed without being disarmed, as when its holder dies, so each allows twice the
-driver's delay.
+An *armed* device resets the host unless it receives a keepalive (is *fed*) within its timeout. The
+driver's *delay* until that reset is one or two timeouts. A data point is *active* from the start of
+`alive` until `down` succeeds. The *record* is a file that tells the next process that this node has
+armed the device, and for which data points.
 
-Under an inherited lease that is too short for this, the rule would reset a healthy host. Keepalives
-then continue until the release is due, and the device is closed while one delay still fits.
+One rule decides everything (E12 in docs/internals/leases.md): a keepalive is sent only if the reset
+that it allows still precedes the end of every lease under which something may be active here. With
+nothing active, the device is disarmed. Opening the device and setting its timeout count as
+keepalives. Linux also sends one when the device is closed without being disarmed, as when its
+holder dies, so each allows twice the driver's delay.
+
+A lease that is *inherited* from an earlier version may be too short for this, and the rule would
+then reset a healthy host. Keepalives then continue until the release is due, and the device is
+closed while one delay still fits.
 """
 
 from __future__ import annotations
@@ -56,16 +62,19 @@ class DeviceKeeper:
         self._optional_device = device
         self._report = report
         self._path: str | None = None  # the configured device
-        self._wanted = 0  # see `wanted_timeout`; 0 as long as no system has been fenced
+        self._wanted = 0  # the `wanted_timeout`; 0 as long as no system has been fenced
         self._active: set[Point] = set()  # from the start of `alive` until `down` succeeds
         self._recorded: Arming | None = None  # not None while this node has the device armed
         self._open = False
-        self._informed = self._current = False  # the record was read: once; under the present lock
-        self._timeout = 0
+        self._record_was_read = False  # at least once
+        self._record_is_current = False  # it was read since this process took the lock
+        self._timeout = 0  # in seconds, as the driver reports it
         self._driver = PUNCTUAL  # of the device that was last inspected
         self._deadlines: dict[Point, float] = {}  # when the release of each data point is due
-        self._asked: tuple[str, int] | None = None  # the request that gave this timeout
-        self._fed = self._next_attempt = -math.inf
+        # The path and the wanted timeout for which `_timeout` was last set.
+        self._asked: tuple[str, int] | None = None
+        self._fed_at = -math.inf
+        self._next_attempt = -math.inf  # the earliest time to inspect, open or retry the device
         self._problem: str | None = None
         self._reported: DeviceState | None = None
 
@@ -84,10 +93,10 @@ class DeviceKeeper:
         """True if there is work that requires the takeover lock."""
         if not self._wanted or self._open:
             return False
-        if not self._informed:
+        if not self._record_was_read:
             return True
         if self._recorded is not None:
-            return self._allows(self._timeout, self._active)
+            return self._may_feed(self._timeout, self._active)
         untried = self._path is not None and self._asked != (self._path, self._wanted)
         return untried and self._clock() >= self._next_attempt
 
@@ -134,7 +143,11 @@ class DeviceKeeper:
         try:
             if not self._open:
                 self._open_device(points)
-            if self._recorded is None or not (self._open and self._allows(self._timeout, points)):
+            if (
+                self._recorded is None
+                or not self._open
+                or not self._may_feed(self._timeout, points)
+            ):
                 return "the watchdog device would not reset this host before a lease ends"
             self._feed()
             self._record(Arming(self._recorded.path, points))
@@ -148,36 +161,42 @@ class DeviceKeeper:
         """Do what is due, given whether this process holds the takeover lock."""
         if not self._wanted:
             return
-        if locked and not self._current and not self._open:
+        if locked and not self._record_is_current and not self._open:
             self._read_record()
         try:
             if not self._open and self._clock() >= self._next_attempt:
-                self._approach(locked=locked)
+                self._open_or_inspect(locked=locked)
             if self._open:
                 self._tend()
         except UnusableDevice as error:
             self._failed(error)
         if self._open and not self._active:
             self._disarm()
-        wanted = 0 if self._asked is None else self._asked[1]
+        self._report_changes()
+
+    def _report_changes(self) -> None:
+        wanted = 0
+        if self._asked is not None:
+            _, wanted = self._asked
         state = DeviceState(self._recorded is not None, self._timeout, wanted, self._problem)
-        if self._informed and state != self._reported:
+        if self._record_was_read and state != self._reported:
             self._reported = state
             self._report(state)
 
     def due(self, *, locked: bool) -> float | None:
         """Return when `act` must be called next, or None if only an event can create work."""
         if self._open:
-            if self._allows(self._timeout, self._active):
-                return max(self._fed + self._timeout / KEEPALIVES, self._next_attempt)
+            if self._may_feed(self._timeout, self._active):
+                return max(self._fed_at + self._timeout / KEEPALIVES, self._next_attempt)
             return self._closing_time()
         if self.needs_lock:
             return self._next_attempt if locked else None
-        return self._next_attempt if self._path is not None and self._recorded is None else None
+        is_inspecting = self._path is not None and self._recorded is None
+        return self._next_attempt if is_inspecting else None
 
     def unlocked(self) -> None:
         """Note that the takeover lock was given up, so that others may change the record."""
-        self._current = False
+        self._record_is_current = False
 
     def hand_over(self) -> None:
         """Leave the device, as it is, to the next holder of the lock."""
@@ -185,20 +204,21 @@ class DeviceKeeper:
             self._close()
         self._active.clear()
         self._recorded = None
-        self._informed = True
-        self._current = False
+        self._record_was_read = True
+        self._record_is_current = False
 
     def _deactivate(self, point: Point) -> None:
         if point in self._active:
             self._active.remove(point)
             self._next_attempt = -math.inf  # the rule may now allow opening the device
 
-    def _allows(self, timeout: float, points: Iterable[Point]) -> bool:
+    def _may_feed(self, timeout: float, points: Iterable[Point]) -> bool:
         """Return whether a keepalive may be sent now: the rule of this module."""
         now = self._clock()
         return all(now <= self._last_keepalive(timeout, point) for point in points)
 
     def _last_keepalive(self, timeout: float, point: Point) -> float:
+        """Return the latest time at which a data point's lease allows a keepalive."""
         expiry = self.ends[point] - RESET_DELAY
         safe = expiry - 2 * self._driver.countdowns * timeout
         # This is later only under an inherited lease. Two timeouts cover one delay of any driver.
@@ -211,20 +231,22 @@ class DeviceKeeper:
         latest = end - RESET_DELAY - self._driver.countdowns * self._timeout
         if self.keep_open or self._clock() > latest:
             return None
-        return min(self._fed + self._timeout, latest) - self._timeout / KEEPALIVES
+        return min(self._fed_at + self._timeout, latest) - self._timeout / KEEPALIVES
 
     @property
-    def _request(self) -> int:
+    def _timeout_to_request(self) -> int:
         return self._driver.timeout_for(self._wanted)
 
     def _read_record(self) -> None:
+        """Read whether an earlier process has armed the device, and adopt its active points."""
         self._recorded = self._device.recorded()
-        self._informed = self._current = True
+        self._record_was_read = True
+        self._record_is_current = True
         if self._recorded is not None:
             self._active |= self._recorded.points & self.ends.keys()
             self._next_attempt = -math.inf
 
-    def _approach(self, *, locked: bool) -> None:
+    def _open_or_inspect(self, *, locked: bool) -> None:
         """Take over a device that this node has armed, try out a new one, or inspect it."""
         if self.needs_lock:
             if locked:
@@ -234,21 +256,22 @@ class DeviceKeeper:
             self._inspect(self._path)
 
     def _inspect(self, path: str) -> Inspection:
-        found = self._device.inspect(path)
-        if found.active and self._recorded is None:
+        inspection = self._device.inspect(path)
+        if inspection.active and self._recorded is None:
             raise UnusableDevice(f"{path} {IN_USE}")
-        self._driver = found.driver
-        return found
+        self._driver = inspection.driver
+        return inspection
 
     def _open_device(self, points: Iterable[Point]) -> None:
         """Open the device, unless the rule forbids a keepalive for these data points."""
         path = self._path if self._recorded is None else self._recorded.path
         if path is None:
             raise UnusableDevice("no system is fenced any more")
-        found = self._inspect(path)
-        if found.active:
-            self._timeout = found.timeout
-        if not self._allows(found.timeout if found.active else self._request, points):
+        inspection = self._inspect(path)
+        if inspection.active:
+            self._timeout = inspection.timeout
+        timeout = inspection.timeout if inspection.active else self._timeout_to_request
+        if not self._may_feed(timeout, points):
             self._next_attempt = self._clock() + RETRY
             return
         if self._recorded is None:
@@ -256,45 +279,46 @@ class DeviceKeeper:
         try:
             self._device.open(path)
         except UnusableDevice:
-            if not found.active:
-                self._erase()
+            if not inspection.active:
+                self._erase_record()
             raise
         self._open = True
-        self._timeout = found.timeout
+        self._timeout = inspection.timeout
         self._next_attempt = -math.inf
-        if not found.active:
+        if not inspection.active:
             self._set_timeout(path)
         self._feed()
 
     def _tend(self) -> None:
+        """Feed the open device when that is due and allowed, or else close it in time."""
         assert self._recorded is not None
         path = self._recorded.path
         now = self._clock()
         if not self._active:
             return
-        if not self._allows(self._timeout, self._active):
+        if not self._may_feed(self._timeout, self._active):
             # The second delay is spent on the release, by the keepalive that closing sends.
             closing = self._closing_time()
             if closing is not None and now >= closing:
                 self._close()
             return
         # A longer timeout waits for the next arming, because the driver may round it up.
-        if self._request <= self._timeout and self._asked != (path, self._wanted):
+        if self._timeout_to_request <= self._timeout and self._asked != (path, self._wanted):
             self._set_timeout(path)
             self._feed()
-        elif now >= self._fed + self._timeout / KEEPALIVES:
+        elif now >= self._fed_at + self._timeout / KEEPALIVES:
             self._feed()
         with suppress(UnusableDevice):  # a record that lists too much is safe
             self._record(Arming(path, frozenset(self._active)))
 
     def _set_timeout(self, path: str) -> None:
         self._asked = path, self._wanted
-        self._timeout = self._device.set_timeout(self._request)
+        self._timeout = self._device.set_timeout(self._timeout_to_request)
 
     def _feed(self) -> None:
         now = self._clock()
         self._device.feed()
-        self._fed = now
+        self._fed_at = now
         self._problem = None
 
     def _close(self) -> None:
@@ -302,21 +326,23 @@ class DeviceKeeper:
         self._device.close(disarm=False)
 
     def _disarm(self) -> None:
-        self._open, self._next_attempt = False, self._clock() + INSPECTION
+        self._open = False
+        self._next_attempt = self._clock() + INSPECTION
         self._device.close(disarm=True)
-        self._erase()
+        self._erase_record()
 
     def _record(self, arming: Arming) -> None:
         if arming != self._recorded:
             self._device.record(arming)
             self._recorded = arming
 
-    def _erase(self) -> None:
+    def _erase_record(self) -> None:
         self._recorded = None
         with suppress(UnusableDevice):
             self._device.record(None)
 
     def _failed(self, error: UnusableDevice) -> None:
+        """Schedule the next attempt after an error, and keep the error for the next report."""
         self._next_attempt = self._clock() + (INSPECTION if self._recorded is None else RETRY)
         if self._open or self._recorded is None:  # else a predecessor may be about to close it
             self._problem = str(error)

@@ -1,9 +1,10 @@
 """Forced releases that the daemon runs itself when no guard can run them in time.
 
-When a deadline passes, the guard may be dead, still starting or starved of CPU. A daemon that
-notices this is running, so it can run `down`. It takes the lock like any guard (`LockWaiter`), so
-it waits until the previous guard has died and that guard's hooks have exited. As the holder
-of the lock, it also tends the watchdog device, so that the loss of a guard alone resets no host.
+When a deadline passes, the guard (the lease watchdog process) may be dead, still starting or
+starved of CPU. A daemon that notices this is running, so it can run `down`; `RemoteGuard` decides
+when. It takes the lock like any guard (`LockWaiter`), so it waits until the previous guard has died
+and that guard's hooks have exited. As the holder of the lock, it also tends the watchdog device, so
+that the loss of a guard alone resets no host.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class FallbackGuard:
         fencing: Fencing | None = None,
     ) -> None:
         self._fencing = fencing
-        self._standing_in = False  # for a guard, at the watchdog device
+        self._standing_in = False  # whether it tends the watchdog device in place of a guard
         self._clock = clock
         self._runner = runner
         self._report = report
@@ -62,11 +63,11 @@ class FallbackGuard:
         """Release data points, except those whose `down` is running or in backoff."""
         now = self._clock.seconds()
         for point, down in downs.items():
-            _, again = self._failures.get(point, (0, now))
-            if point not in self._running and again <= now:
+            _, retry_at = self._failures.get(point, (0, now))
+            if point not in self._running and retry_at <= now:
                 self._waiting[point] = down
-        if self._waiting and not self._timers.pending(self._act):
-            self._act()
+        if self._waiting and not self._timers.pending(self._start_waiting):
+            self._start_waiting()
 
     def drop_queued(self) -> None:
         """Drop the queued releases, because a guard is available again."""
@@ -82,6 +83,7 @@ class FallbackGuard:
             self._tend()
 
     def _tend(self) -> None:
+        """Tend the watchdog device while it is armed, and give up the lock when idle."""
         if self._fencing is None or not self._fencing.armed:
             self._standing_in = False
         else:
@@ -92,23 +94,23 @@ class FallbackGuard:
             self._timers.start(TENDING, self._tend)
         self._unlock_if_idle()
 
-    def _act(self) -> None:
+    def _start_waiting(self) -> None:
         now = self._clock.seconds()
         if self._waiting and self._lock.take(now, lambda text: None):
-            free = [
+            unblocked = [
                 point for point in self._waiting if self._lock.blocked_until(point, now) is None
             ]
-            for point in free[:BATCH]:
+            for point in unblocked[:BATCH]:
                 self._start(point, self._waiting.pop(point))
         if self._waiting:
-            self._timers.start(POLL, self._act)
+            self._timers.start(POLL, self._start_waiting)
         else:
             self._unlock_if_idle()
 
     def _unlock_if_idle(self) -> None:
         if self._waiting:
             return
-        self._timers.cancel(self._act)
+        self._timers.cancel(self._start_waiting)
         if not (self._running or self._standing_in):
             self._timers.clear()
             if self._fencing is not None:
@@ -127,14 +129,15 @@ class FallbackGuard:
         call = down._replace(timeout=timeout - grace(timeout))
         done = self._runner.run(call)
         self._report(ForcedRelease(point, ReleaseStage.BEGAN, UNRESPONSIVE))
-        done.addCallbacks(self._ended, self._failed, (point,), {}, (point,), {})
+        done.addCallbacks(self._ended, self._failed, callbackArgs=(point,), errbackArgs=(point,))
 
     def _ended(self, result: HookResult, point: Point) -> None:
         self._failures.pop(point, None)
         self._finish(point, ForcedRelease(point, ReleaseStage.ENDED, "", result.duration))
 
     def _failed(self, failure: Failure, point: Point) -> None:
-        failures = self._failures.get(point, (0, 0.0))[0] + 1
+        failures, _ = self._failures.get(point, (0, 0.0))
+        failures += 1
         self._failures[point] = failures, self._clock.seconds() + pause(failures)
         self._finish(point, ForcedRelease(point, ReleaseStage.FAILED, failure.getErrorMessage()))
 

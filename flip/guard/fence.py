@@ -1,4 +1,10 @@
-"""The watchdog device as the daemon and the guard see it, and the timeouts that suit a lease."""
+"""The watchdog device as the daemon and the guard see it, and the timeouts that suit a lease.
+
+A *fenced* system relies on the device to reset the host if a release is late. Once opened
+(*armed*), the device resets the host unless it gets a keepalive within its timeout. The last part
+of a lease must hold two such delays, because closing the device also sends a keepalive. Leases are
+in seconds here, except where stated.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +14,7 @@ from typing import NamedTuple, Protocol
 
 from flip.guard.drivers import BY_IDENTITY, Driver, driver_of
 
-Point = tuple[str, str]
+Point = tuple[str, str]  # a system and one of its data points
 
 SERVING = 1 / 3  # the part of a fenced lease after which the release starts
 RESET_DELAY = 0.5  # seconds from the expiry of the device until the host has stopped
@@ -152,17 +158,17 @@ def evident_problems(
     :param leases: by system.
     :param ours: returns whether this node has armed the device.
     """
-    armed = ours()  # before and after, because the node may be arming or disarming it
+    was_ours = ours()  # before and after, because the node may be arming or disarming it
     try:
-        found = inspect(path)
+        inspection = inspect(path)
     except UnusableDevice as error:
         return dict.fromkeys(leases, str(error))
-    if found.active and not (armed or ours()):
+    if inspection.active and not was_ours and not ours():
         return dict.fromkeys(leases, f"{path} {IN_USE}")
     return {
         name: reason
         for name, lease in leases.items()
-        if (reason := found.objection(path, lease, inherited=True))
+        if (reason := inspection.objection(path, lease, inherited=True))
     }
 
 
@@ -171,9 +177,11 @@ def short_leases(
 ) -> dict[str, str]:
     """Return the `Inspection.shortfall` of each system that has one; none without a device."""
     try:
-        found = inspect(path)
+        inspection = inspect(path)
     except UnusableDevice:
         return {}
     return {
-        name: reason for name, lease in leases.items() if (reason := found.shortfall(path, lease))
+        name: reason
+        for name, lease in leases.items()
+        if (reason := inspection.shortfall(path, lease))
     }

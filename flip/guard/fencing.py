@@ -1,4 +1,8 @@
-"""The daemon's knowledge of the watchdog device: its settings, its state, and the leases."""
+"""The daemon's knowledge of the watchdog device: its settings, its state, and the leases.
+
+`RemoteGuard` owns a `Fencing`. It passes in the configuration and the guard's reports, and callers
+ask which fenced systems the device cannot protect.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,8 @@ class Fencing:
     :ivar path: the device; None while no system of this node is fenced.
     :ivar wanted: the `wanted_timeout`, in seconds; 0 if nothing has ever been fenced.
     :ivar state: as last reported by a guard.
-    :ivar is_inherited: takes `watchdog_device` and a lease; see `Inspection.objection`.
+    :ivar is_inherited: returns whether an earlier version ran with a `watchdog_device` and a lease;
+        see `Inspection.objection`.
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:
@@ -55,15 +60,17 @@ class Fencing:
         self.wanted = 0
         self.is_inherited: Callable[[str | None, float], bool] = lambda configured, lease: False
         self._configured: str | None = None
-        self._found: dict[str, Inspection] = {}  # the configured device, and any that is armed
+        # By path: the configured device, and any that is armed.
+        self._inspections: dict[str, Inspection] = {}
         self._observers: list[Callable[[], None]] = []
-        if (left := self._device.recorded()) is not None:
-            self._want(self._present_timeout(left.path))
-            self.keeper.extend(dict.fromkeys(left.points, LEFTOVER))
+        arming = self._device.recorded()
+        if arming is not None:
+            self._want(self._present_timeout(arming.path))
+            self.keeper.extend(dict.fromkeys(arming.points, LEFTOVER))
             _log.warn(
                 "the previous run left {path} armed: this host is reset unless its fenced data"
                 " points are released within seconds",
-                path=left.path,
+                path=arming.path,
             )
 
     @property
@@ -73,7 +80,7 @@ class Fencing:
 
     @property
     def timeout(self) -> int:
-        """The device's timeout in seconds, or less."""
+        """A lower bound on the device's timeout, in seconds."""
         return min(self.state.timeout or self.wanted, self.wanted)
 
     @property
@@ -83,15 +90,15 @@ class Fencing:
 
     def switch(self, configured: str | None, leases: Mapping[str, float]) -> None:
         """Apply a configuration: `watchdog_device`, and the lease of each fenced system."""
-        before = self.path
+        former_path = self.path
         self._leases = leases
         self._configured = configured
         self.path = self._locate(configured) if leases else None
         if leases:
             self._want(wanted_timeout(min(leases.values())))
-        if self.path is not None and self.path != before and not self.armed:
-            self.state = DeviceState(problem=self._inspect(self.path))
-        self._identify()
+        if self.path is not None and self.path != former_path and not self.armed:
+            self.state = DeviceState(problem=self._evident_problem(self.path))
+        self._inspect_drivers()
 
     def reported(self, state: DeviceState) -> None:
         """Handle a guard's report."""
@@ -99,7 +106,7 @@ class Fencing:
             text = f"armed with a timeout of {state.timeout} s" if state.armed else "disarmed"
             _log.info("the watchdog device is {text}", text=text)
         self.state = state
-        self._identify()
+        self._inspect_drivers()
         call_each(self._observers)
 
     def on_change(self, observer: Callable[[], None]) -> None:
@@ -115,41 +122,47 @@ class Fencing:
         }
 
     def shortfalls(self) -> dict[str, str]:
-        """Return the systems that this node may own although a reset can be late, with why."""
+        """Return the systems that this node may own although a reset can be late, with reasons."""
         excluded = self.problems()
         return {
             system: reason
-            for path, found in self._found.items()
+            for path, inspection in self._inspections.items()
             for system, lease in self._leases.items()
-            if system not in excluded and (reason := found.shortfall(path, lease))
+            if system not in excluded and (reason := inspection.shortfall(path, lease))
         }
 
     def foresee(self, configured: str | None, lease: float) -> str | None:
-        """Return what the use of the device has revealed against a lease."""
+        """Return why the device in use cannot protect a lease of this length, or None.
+
+        :param configured: the setting `watchdog_device`. Nothing is known against a device that is
+            not in use.
+        """
         path = self._locate(configured)
         if path != self.path:
             return None
-        if self.state.problem or path not in self._found:
+        if self.state.problem or path not in self._inspections:
             return self.state.problem
         inherited = self.is_inherited(configured, lease)
-        return self._found[path].objection(path, lease, inherited=inherited)
+        return self._inspections[path].objection(path, lease, inherited=inherited)
 
-    def _identify(self) -> None:
+    def _inspect_drivers(self) -> None:
         """Inspect the devices in use, whose driver may have been loaded or replaced."""
         if self.path is None:
             return
         arming = self._device.recorded()
         paths = {self.path} if arming is None else {self.path, arming.path}
-        self._found = {path: found for path, found in self._found.items() if path in paths}
+        self._inspections = {
+            path: inspection for path, inspection in self._inspections.items() if path in paths
+        }
         for path in sorted(paths):
             with suppress(UnusableDevice):  # a guard reports that
-                self._found[path] = self._with_real_minimum(self._device.inspect(path))
+                self._inspections[path] = self._with_real_minimum(self._device.inspect(path))
 
-    def _with_real_minimum(self, found: Inspection) -> Inspection:
+    def _with_real_minimum(self, inspection: Inspection) -> Inspection:
         """Add a minimum that the driver does not publish, if it has rounded a request up."""
-        request = found.driver.timeout_for(self.state.wanted)
-        rounded = 0 < request < self.state.timeout == found.timeout
-        return found._replace(shortest=found.timeout) if rounded else found
+        request = inspection.driver.timeout_for(self.state.wanted)
+        rounded = 0 < request < self.state.timeout and self.state.timeout == inspection.timeout
+        return inspection._replace(shortest=inspection.timeout) if rounded else inspection
 
     def _want(self, timeout: int) -> None:
         self.wanted = timeout
@@ -161,7 +174,7 @@ class Fencing:
         except UnusableDevice:
             return 1
 
-    def _inspect(self, path: str) -> str | None:
+    def _evident_problem(self, path: str) -> str | None:
         """Return what is evidently wrong with a device, before a guard has tried it."""
         try:
             return f"{path} {IN_USE}" if self._device.inspect(path).active else None

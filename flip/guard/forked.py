@@ -25,6 +25,7 @@ from flip.programs.spawning import discard_output
 PR_SET_PDEATHSIG = 1
 CANNOT_EXEC = 127
 
+# Called with a hook's number, its failure or None, and its last line of output.
 Ended = Callable[[int, str | None, str], None]
 
 _prctl = ctypes.CDLL(None).prctl if sys.platform == "linux" else None
@@ -57,54 +58,57 @@ class ForkedHooks:
         self._environ = environ
         self._on_output = on_output
         self._prepare = prepare
-        self._children: dict[int, _Child] = {}  # by pid
-        self._numbers: dict[int, _Child] = {}
+        self._by_pid: dict[int, _Child] = {}
+        self._by_number: dict[int, _Child] = {}
         self._null = os.open(os.devnull, os.O_RDONLY)
-        self._me = os.getpid()
+        self._guard_pid = os.getpid()
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
         """Start a hook and return its pid; see `HookStarter.start`."""
-        words = arguments(call)
+        argv = arguments(call)
         environ = environment(call, self._environ)
         opened: list[int] = []
-        everything = signal.valid_signals()
+        all_signals = signal.valid_signals()
         # Block signals so that the child never runs the guard's handlers.
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, everything)
+        former_mask = signal.pthread_sigmask(signal.SIG_BLOCK, all_signals)
         try:
-            for _ in range(3):
+            for _ in range(3):  # for standard output, standard error, and a failure to exec
                 opened += os.pipe()
+            read_ends = opened[::2]
+            write_ends = opened[1::2]
             pid = os.fork()
-            if not pid:
-                self._exec(call, limit, words, environ, opened[1::2], before)
+            if pid == 0:
+                self._exec(call, limit, argv, environ, write_ends, former_mask)
         except BaseException:
             for fd in opened:
                 os.close(fd)
             raise
         finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, before)
-        for fd in opened[1::2]:
+            signal.pthread_sigmask(signal.SIG_SETMASK, former_mask)
+        for fd in write_ends:
             os.close(fd)
-        child = _Child(number, pid, call, opened[::2], self._selector, self._on_output)
-        self._children[pid] = self._numbers[number] = child
+        child = _Child(number, pid, call, read_ends, self._selector, self._on_output)
+        self._by_pid[pid] = child
+        self._by_number[number] = child
         return pid
 
     def _exec(
         self,
         call: HookCall,
         limit: float,
-        words: list[bytes],
+        argv: list[bytes],
         environ: Mapping[bytes, bytes],
         pipes: list[int],
         mask: set[int | signal.Signals],
     ) -> NoReturn:
         """Set up the forked child and exec the hook."""
-        out, err, refusal = pipes
+        out, err, exec_error = pipes
         try:
             os.setsid()
             if call.event == "alive" and _prctl is not None:
                 signal_at_parent_death(signal.SIGKILL)
                 # If the guard died before the prctl call, the signal would never be sent.
-                if os.getppid() != self._me:
+                if os.getppid() != self._guard_pid:
                     os._exit(CANNOT_EXEC)
             signal.setitimer(signal.ITIMER_REAL, max(limit - self._clock(), 0.001))
             self._prepare()
@@ -114,15 +118,15 @@ class ForkedHooks:
                 with suppress(OSError, ValueError):  # SIGKILL and SIGSTOP cannot be reset
                     signal.signal(number, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-            os.execve(words[0], words, environ)
+            os.execve(argv[0], argv, environ)
         except OSError as error:
-            os.write(refusal, str(error.errno or 0).encode())
+            os.write(exec_error, str(error.errno or 0).encode())
         finally:
             os._exit(CANNOT_EXEC)
 
     def signal(self, number: int, signal: signal.Signals) -> None:
         """Signal a hook's process group. The rest of the group is killed when the hook exits."""
-        child = self._numbers.get(number)
+        child = self._by_number.get(number)
         if child is not None:
             child.signal(signal)
 
@@ -135,19 +139,17 @@ class ForkedHooks:
                 return
             if not pid:
                 return
-            child = self._children.pop(pid, None)
+            child = self._by_pid.pop(pid, None)
             if child is not None:
-                del self._numbers[child.number]
+                del self._by_number[child.number]
                 failure, last_line = child.close(os.waitstatus_to_exitcode(status))
                 ended(child.number, failure, last_line)
 
     def read_throttled(self) -> float | None:
         """Read from throttled output streams; return the time of the next read, if any."""
         now = self._clock()
-        times = [
-            at for child in self._children.values() if (at := child.read_throttled(now)) is not None
-        ]
-        return min(times, default=None)
+        times = [child.read_throttled(now) for child in self._by_pid.values()]
+        return min((at for at in times if at is not None), default=None)
 
 
 class _Child:
@@ -168,10 +170,10 @@ class _Child:
         self._selector = selector
         self._on_output = on_output
         self._signalled = False
-        self._bytes = 0
-        self._throttled: list[int] = []  # throttled streams
-        self._next = 0.0
-        out, err, self._refusal = pipes
+        self._bytes_read = 0
+        self._throttled: list[int] = []  # descriptors that are read only at intervals
+        self._next_read = 0.0
+        out, err, self._exec_error = pipes
         self._output = HookOutput(lambda line: self._report(line, error=False), self._report)
         self._streams = {out: STDOUT, err: STDERR}
         for fd in self._streams:
@@ -196,7 +198,7 @@ class _Child:
     def _readable(self, fd: int) -> None:
         if not self._read(fd):
             self._selector.unregister(fd)
-        elif self._bytes > FREE_BYTES:
+        elif self._bytes_read > FREE_BYTES:
             # Throttle: not reading would block the hook, and reading nonstop would stall the guard.
             self._selector.unregister(fd)
             self._throttled.append(fd)
@@ -207,17 +209,17 @@ class _Child:
             data = os.read(fd, CHUNK)
         except BlockingIOError:
             return True
-        self._bytes += len(data)
+        self._bytes_read += len(data)
         self._output.received(self._streams[fd], data)
         return bool(data)
 
     def read_throttled(self, now: float) -> float | None:
         if not self._throttled:
             return None
-        if now >= self._next:
-            self._next = now + THROTTLE_INTERVAL
+        if now >= self._next_read:
+            self._next_read = now + THROTTLE_INTERVAL
             self._throttled = [fd for fd in self._throttled if self._read(fd)]
-        return self._next
+        return self._next_read
 
     def close(self, code: int) -> tuple[str | None, str]:
         """Clean up after the exit; return the error, if any, and the last line of output."""
@@ -233,9 +235,9 @@ class _Child:
         dropped = self._output.ended()
         if dropped is not None:
             self._report(dropped)
-        refused = os.read(self._refusal, 16) if code == CANNOT_EXEC else b""
-        os.close(self._refusal)
-        if refused:
-            error = OSError(int(refused), os.strerror(int(refused)))
+        exec_errno = os.read(self._exec_error, 16) if code == CANNOT_EXEC else b""
+        os.close(self._exec_error)
+        if exec_errno:
+            error = OSError(int(exec_errno), os.strerror(int(exec_errno)))
             return f"cannot be started: {why_not(self._call, error)}", ""
         return verdict(code), self._output.last

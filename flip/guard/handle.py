@@ -49,9 +49,9 @@ class GuardHandle:
         self.ping_age = 0.0
         self.dismissed = False
         self._clock = clock
-        self._known: dict[Point, HookCall] = {}  # the `down` hooks already sent to the guard
+        self._sent_downs: dict[Point, HookCall] = {}
         self._ping_number = 0
-        self._checked = 0.0
+        self._ping_age_updated = 0.0
         self._ping_deferred = False  # whether orders were sent after the outstanding ping
         link.send(Begin(longest))
 
@@ -64,21 +64,21 @@ class GuardHandle:
         """
         if not deadlines:
             return
-        new = {
+        new_downs = {
             point: deadline.down
             for point, deadline in deadlines.items()
-            if self._known.get(point) != deadline.down
+            if self._sent_downs.get(point) != deadline.down
         }
-        self._known.update(new)
+        self._sent_downs.update(new_downs)
         times = tuple((point, deadline.at) for point, deadline in deadlines.items())
-        order = Arm(times, tuple(new.values()))
+        order = Arm(times, tuple(new_downs.values()))
         self.send(messages.ArmFenced(order, tuple(ends.items())) if ends else order)
 
     def disarm(self, points: Iterable[Point]) -> None:
         """Remove deadlines."""
         points = tuple(points)
         for point in points:
-            self._known.pop(point, None)
+            self._sent_downs.pop(point, None)
         self.send(Disarm(points))
 
     def send(self, order: Order) -> None:
@@ -94,7 +94,8 @@ class GuardHandle:
         self._ping_number += 1
         self.awaiting_pong = True
         self._ping_deferred = False
-        self.ping_age, self._checked = 0.0, self._clock.seconds()
+        self.ping_age = 0.0
+        self._ping_age_updated = self._clock.seconds()
         self.link.send(GuardPing(self._ping_number))
 
     def update_ping_age(self, pause: float) -> None:
@@ -104,8 +105,8 @@ class GuardHandle:
         """
         now = self._clock.seconds()
         if self.awaiting_pong:
-            self.ping_age += min(now - self._checked, 2 * pause)
-        self._checked = now
+            self.ping_age += min(now - self._ping_age_updated, 2 * pause)
+        self._ping_age_updated = now
 
     def dismiss(self) -> None:
         """Kill the guard, unless it has already been killed."""

@@ -1,4 +1,9 @@
-"""The guard's interface to the reconciler (E10)."""
+"""The reconciler's interface to the guard (E10 in docs/internals/leases.md).
+
+The guard (lease watchdog) is a process that runs the hooks of exclusive systems. A data point is
+*armed* while the guard has a deadline for it. If that passes, the guard runs `down` unasked, which
+is a *forced release*. `flip.guard.daemon.RemoteGuard` implements the interface.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +55,10 @@ class CommonDeadline(Mapping[Point, Deadline]):
         self.end = end
 
     def __getitem__(self, point: Point) -> Deadline:
-        if point[0] != self.system:
+        system, datum = point
+        if system != self.system:
             raise KeyError(point)
-        return Deadline(self.at, self.downs[point[1]], self.end)
+        return Deadline(self.at, self.downs[datum], self.end)
 
     def __iter__(self) -> Iterator[Point]:
         return ((self.system, datum) for datum in self.downs)

@@ -31,6 +31,8 @@ class ProcessLink(LineOnlyReceiver):
 
     :param reactor: provides IReactorSocket and IReactorTime.
     :param words: the guard's arguments: node ID, lock path and, optionally, real-time priority.
+    :param received: called with each report of the guard.
+    :param lost: called when the connection has closed.
     :param writes_bytecode: speeds up later guards, but this one would hang on a frozen disk.
     :raises OSError: the process cannot be started.
     """
@@ -73,13 +75,14 @@ class ProcessLink(LineOnlyReceiver):
 
     def close(self) -> Deferred[None]:
         """Close the connection; fires when it is closed."""
-        closing = self._closing = Deferred()
+        closing: Deferred[None] = Deferred()
+        self._closing = closing
         self._connection.loseConnection()
-        late = self._reactor.callLater(LIMIT, self._connection.abortConnection)
+        abort = self._reactor.callLater(LIMIT, self._connection.abortConnection)
 
         def closed(result: None) -> None:
-            if late.active():
-                late.cancel()
+            if abort.active():
+                abort.cancel()
 
         return closing.addCallback(closed)
 
@@ -130,11 +133,14 @@ class _Factory(Factory):
         return self._link
 
 
-def _start(flags: str, words: Sequence[str], environ: Mapping[str, str], end: socket.socket) -> int:
+def _start(
+    flags: str, words: Sequence[str], environ: Mapping[str, str], guard_socket: socket.socket
+) -> int:
+    """Start a guard with the interpreter's `flags`, and return its PID."""
     # `ps` shows this command line. Where supported, the guard renames itself to flip-guard.
     argv = [os.fsencode(word) for word in (sys.executable, flags, str(PROGRAM), *words)]
     variables = {os.fsencode(name): os.fsencode(value) for name, value in environ.items()}
-    fd = above_standard_streams(os.dup(end.fileno()))
+    fd = above_standard_streams(os.dup(guard_socket.fileno()))
     try:
         # The guard inherits standard output and error, and logs there once the daemon has exited.
         pid = spawn(argv, variables, [(os.POSIX_SPAWN_DUP2, fd, 0)])

@@ -1,4 +1,9 @@
-"""The lock file, in the state directory, that lets only one of a node's guards run hooks."""
+"""The lock file, in the state directory, that lets only one of a node's guards run hooks.
+
+The holder of the lock also keeps a *record* for the next holder. Its first line is the holder's
+PID, or 0 if there is none that may be killed. Each further line is a JSON list for one hook: the
+time by which it ends (0 once it has exited), the system, the data point, and its PID if known.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +43,7 @@ class GuardLock:
         self._fd = -1
         self._record = VolatileFile(path)
         self._record_fd = -1  # equal to `_fd` if the record is on the disk
-        self._lines = 0
+        self._line_count = 0
         self._running: dict[Point, OrphanedHook] = {}
         self._warned = False
 
@@ -61,16 +66,16 @@ class GuardLock:
             self._warn_once(error)
             return {}
         self._fd = fd
-        left = _read(os.pread(fd, LARGEST, 0))
+        orphans = _parse_record(os.pread(fd, LARGEST, 0))
         try:
             self._open_record()
-            left |= _read(os.pread(self._record_fd, LARGEST, 0))
+            orphans |= _parse_record(os.pread(self._record_fd, LARGEST, 0))
             self._record.supersede()
         except OSError as error:
             self._warn_once(error)
         self._running.clear()
         self._rewrite()
-        return left
+        return orphans
 
     def _open_record(self) -> None:
         path = self._record.for_writing()
@@ -82,21 +87,22 @@ class GuardLock:
         The new daemon learns from the journal what is left to release. It may have no guard to take
         the lock, and may acquire the same data points without one.
         """
-        if self._daemon in (None, os.getppid()):
+        if self._daemon in (None, os.getppid()):  # this is the daemon, or it is still the parent
             return False
         with suppress(OSError), open(self._daemon_lock) as file:
-            if file.readline().strip() not in ("", str(self._daemon)):
+            daemon_pid = file.readline().strip()
+            if daemon_pid not in ("", str(self._daemon)):
                 try:
                     fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-                except BlockingIOError:
+                except BlockingIOError:  # that daemon holds its lock, so it is running
                     return True
         return False
 
     def give_up(self) -> None:
         """Release the lock; see `TakeoverLock.give_up`."""
         if self._fd >= 0:
-            lines = [_line(point, left) for point, left in self._running.items()]
-            self._clear("".join(("0\n", *lines)) if lines else "")
+            lines = [_record_line(point, hook) for point, hook in self._running.items()]
+            self._overwrite("".join(("0\n", *lines)) if lines else "")
             if self._record_fd not in (-1, self._fd):
                 os.close(self._record_fd)
             os.close(self._fd)
@@ -111,10 +117,10 @@ class GuardLock:
             self._running[point] = OrphanedHook(until, pid)
         else:
             self._running.pop(point, None)
-        if self._lines > MOST_LINES + 2 * len(self._running):
+        if self._line_count > MOST_LINES + 2 * len(self._running):
             self._rewrite()
         else:
-            self._append(_line(point, OrphanedHook(until, pid)))
+            self._append(_record_line(point, OrphanedHook(until, pid)))
 
     def remains(self, pid: int) -> bool:
         """Return whether a process group still exists; see `TakeoverLock.remains`."""
@@ -135,27 +141,27 @@ class GuardLock:
         with suppress(OSError):
             path = self._path if os.path.getsize(self._path) else self._record.for_reading()[0]
             with open(path, encoding="ascii", errors="replace") as file:
-                first = file.readline()
-            if first.strip().isdecimal() and int(first) > 1:
-                os.kill(int(first), signal.SIGKILL)
+                holder = file.readline()
+            if holder.strip().isdecimal() and int(holder) > 1:
+                os.kill(int(holder), signal.SIGKILL)
 
     def _rewrite(self) -> None:
         """Compact the file. The PID comes first, because a full disk may have no room for more."""
         owner = 0 if self._daemon is None else os.getpid()
-        lines = (_line(point, left) for point, left in self._running.items())
-        self._clear("".join((f"{owner}\n", *lines)))
+        lines = (_record_line(point, hook) for point, hook in self._running.items())
+        self._overwrite("".join((f"{owner}\n", *lines)))
 
-    def _clear(self, text: str) -> None:
+    def _overwrite(self, text: str) -> None:
         try:
             os.lseek(self._record_fd, 0, os.SEEK_SET)
             os.ftruncate(self._record_fd, 0)
         except OSError as error:
             self._warn_once(error)
-        self._lines = 0
+        self._line_count = 0
         self._append(text)
 
     def _append(self, text: str) -> None:
-        self._lines += text.count("\n")
+        self._line_count += text.count("\n")
         try:
             os.write(self._record_fd, text.encode())
         except OSError as error:
@@ -175,16 +181,16 @@ def _open_lock(path: str) -> int:
         return open_file(path, os.O_RDWR)
 
 
-def _line(point: Point, left: OrphanedHook) -> str:
-    until, pid = left
+def _record_line(point: Point, hook: OrphanedHook) -> str:
+    until, pid = hook
     return json.dumps([until, *point] if pid is None else [until, *point, pid]) + "\n"
 
 
-def _read(content: bytes) -> dict[Point, OrphanedHook]:
+def _parse_record(content: bytes) -> dict[Point, OrphanedHook]:
     """Return the hooks that may still be running; the last line for a data point wins."""
-    left: dict[Point, OrphanedHook] = {}
+    hooks: dict[Point, OrphanedHook] = {}
     for line in content.splitlines()[1:]:
         with suppress(ValueError, TypeError):  # a line truncated by a full disk
             until, system, datum, *pid = json.loads(line)
-            left[system, datum] = OrphanedHook(float(until), int(pid[0]) if pid else None)
-    return {point: one for point, one in left.items() if one.until}
+            hooks[system, datum] = OrphanedHook(float(until), int(pid[0]) if pid else None)
+    return {point: hook for point, hook in hooks.items() if hook.until}

@@ -1,4 +1,8 @@
-"""The guard's single-threaded event loop for orders, hooks, signals and timers."""
+"""The guard's single-threaded event loop for orders, hooks, signals and timers.
+
+The guard (lease watchdog) is a process of its own. This module does its I/O, and `GuardCore` makes
+its decisions.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +67,9 @@ class Channel:
 
     def send(self, report: Report) -> None:
         """Send a report, or buffer it until the daemon reads again."""
-        if not self.open or (isinstance(report, OutputLine) and len(self._unsent) > KEPT):
+        if not self.open:
+            return
+        if isinstance(report, OutputLine) and len(self._unsent) > KEPT:
             return
         idle = not self._unsent
         self._unsent += encode(report) + b"\n"
@@ -108,10 +114,10 @@ class Channel:
         return True
 
     def _split_lines(self, data: bytes) -> None:
-        *lines, rest = (self._unread + data).split(b"\n") if b"\n" in data else (data,)
-        if not lines:
-            self._unread += rest
+        if b"\n" not in data:
+            self._unread += data
             return
+        *lines, rest = (self._unread + data).split(b"\n")
         self._unread = bytearray(rest)
         for line in lines:
             self._received(bytes(line))
@@ -119,7 +125,8 @@ class Channel:
     def _write(self) -> None:
         try:
             while self._unsent:
-                del self._unsent[: self._connection.send(self._unsent)]
+                sent = self._connection.send(self._unsent)
+                del self._unsent[:sent]
         except (BlockingIOError, InterruptedError):
             pass
         except ConnectionError:
@@ -161,8 +168,8 @@ class Loop:
 
     def run(self) -> None:
         """Run until the guard has finished, or may obey a signal that asked it to stop."""
-        while not self._core.finished and not (self._stop_requested and self._core.dispensable):
-            self._selector.select(self._sleep())
+        while not self._may_exit():
+            self._selector.select(self._sleep_time())
             # On a busy host, seconds may pass between any two of these lines. Take the time before
             # reading, so that a deadline expires only if every earlier renewal has been read.
             now = self._clock()
@@ -172,13 +179,20 @@ class Loop:
             self._hooks.reap(self._core.ended)
             self._core.act(now)
 
+    def _may_exit(self) -> bool:
+        return self._core.finished or (self._stop_requested and self._core.dispensable)
+
     def note(self, text: str) -> None:
         """Log a warning, through the daemon if that is running."""
         self._report(Note(text))
 
-    def _sleep(self) -> float | None:
+    def _sleep_time(self) -> float | None:
+        """Return the seconds until something is due, or None to wait for an event."""
         times = [at for at in (self._core.due(), self._hooks.read_throttled()) if at is not None]
-        return min(max(0.0, min(times) - self._clock()), LONGEST_SLEEP) if times else None
+        if not times:
+            return None
+        remaining = max(0.0, min(times) - self._clock())
+        return min(remaining, LONGEST_SLEEP)
 
     def _received(self, line: bytes) -> None:
         if not self._channel.open:
@@ -196,7 +210,7 @@ class Loop:
         if self._channel.open:
             self._channel.send(report)
         else:
-            text = _text(report)
+            text = _log_text(report)
             if text:
                 self._log_line(text)
 
@@ -208,7 +222,7 @@ class Loop:
         self._wakeup_writer = writer
         signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
         for number in (signal.SIGCHLD, DAEMON_DIED, *ENDING):
-            signal.signal(number, lambda *_: None)
+            signal.signal(number, lambda *_: None)  # `_on_signal` reads it from the socket
         for number in (*STOPPING, *MEANT_FOR_THE_DAEMON):
             signal.signal(number, signal.SIG_IGN)
         self._selector.register(reader, selectors.EVENT_READ, self._on_signal)
@@ -222,7 +236,7 @@ class Loop:
                 self._channel.finish()
 
 
-def _text(report: Report) -> str:
+def _log_text(report: Report) -> str:
     """Format a report as a log line, for use after the daemon has exited."""
     match report:
         case ForcedRelease((system, datum), stage, details, duration):

@@ -187,10 +187,13 @@ def decode_report(line: bytes) -> Report:
 
 
 def _plain(value: Any) -> Any:
+    """Convert a field of a message to values that JSON can encode."""
     if isinstance(value, ReleaseStage):
         return value.value
     if isinstance(value, Hook):  # in the forms that earlier versions send and expect
-        return value[: 2 if value.arguments is None else 3]
+        if value.arguments is None:
+            return value.name, value.argv
+        return value.name, value.argv, value.arguments
     if isinstance(value, tuple):
         return [_plain(part) for part in value]
     return value

@@ -1,4 +1,8 @@
-"""The guard's state for each data point and running hook, and the hooks' time limits."""
+"""The guard's state for each data point and running hook, and the hooks' time limits.
+
+`GuardCore` owns this state. A *forced release* is a `down` that the guard runs unasked, because a
+deadline has passed or the daemon has exited.
+"""
 
 from __future__ import annotations
 
@@ -50,11 +54,11 @@ def grace(timeout: float) -> float:
 
 
 class RunningCall:
-    """A hook call in progress, which runs one program per member.
+    """A hook call in progress, which runs one program per resource of its data point.
 
     :ivar call: the whole call.
     :ivar orders: the orders that await the result; empty for a forced release.
-    :ivar step: the running program, as a call with one member.
+    :ivar step: the running program, as a call for one of those resources.
     :ivar escalation: the signals sent to that program so far.
     :ivar limit: the time by which that program will have been killed.
     :ivar late: whether any program of the call timed out.
@@ -80,7 +84,8 @@ class RunningCall:
         self.began = began
         self.orders = orders
         self.group_call = GroupCall(call, LEAST)
-        self.late = self.disarmed = False
+        self.late = False
+        self.disarmed = False
 
     def proceed(self, now: float) -> HookCall | None:
         """Advance to the next program and return it, or None if the call is complete."""
@@ -93,7 +98,8 @@ class RunningCall:
 
     def escalate(self, now: float) -> Signal | None:
         """Escalate after a timeout; return the signal to send, or None after SIGKILL."""
-        self.late |= self.escalation.verdict is None  # a kill for another reason is no timeout
+        if self.escalation.verdict is None:  # a kill for a different reason is no timeout
+            self.late = True
         return self.escalation.escalate(now)
 
     def kill(self, now: float, why: str) -> Signal | None:

@@ -80,18 +80,19 @@ class LockWaiter:
         if now < self._next_attempt:
             return False
         self._next_attempt = now + POLL
-        left = self._lock.take()
-        if left is not None:
+        orphans = self._lock.take()
+        if orphans is not None:
             self.held = True
             self._waiting_since = None
             # Cap the recorded times, which may come from the clock of an earlier boot.
             latest = now + max(self.longest, LONGEST) + EVICTION
             self._orphans = {
-                point: one._replace(until=min(one.until, latest)) for point, one in left.items()
+                point: hook._replace(until=min(hook.until, latest))
+                for point, hook in orphans.items()
             }
-            for point, one in self._orphans.items():  # this holder may not stay to wait for them
-                if one.until > now:
-                    self._lock.extend(point, *one)
+            for point, hook in self._orphans.items():  # this holder may not stay to wait for them
+                if hook.until > now:
+                    self._lock.extend(point, hook.until, hook.pid)
             return True
         if self._waiting_since is None:
             self._waiting_since = now
@@ -108,11 +109,11 @@ class LockWaiter:
 
     def blocked_until(self, point: Point, now: float) -> float | None:
         """Return when to check again on a data point's orphaned hook, or None if it has none."""
-        left = self._orphans.get(point)
-        if left is None:
+        orphan = self._orphans.get(point)
+        if orphan is None:
             return None
-        if now < left.until and (left.pid is None or self._lock.remains(left.pid)):
-            return min(left.until, now + POLL)
+        if now < orphan.until and (orphan.pid is None or self._lock.remains(orphan.pid)):
+            return min(orphan.until, now + POLL)
         del self._orphans[point]
         self.ended(point)
         return None

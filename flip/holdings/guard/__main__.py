@@ -1,8 +1,12 @@
-"""Compatibility entry point: ``python -IS .../flip/holdings/guard NODE LOCK [PRIORITY]``."""
+"""Compatibility entry point: ``python -IS .../flip/holdings/guard NODE LOCK [PRIORITY]``.
+
+A daemon of flip 0.1 that keeps running through an upgrade starts its lease watchdog by this path.
+"""
 
 import os
 import sys
 
+# The directory that contains the package `flip`.
 ROOT = os.path.abspath(__file__)
 for _ in range(4):
     ROOT = os.path.dirname(ROOT)
