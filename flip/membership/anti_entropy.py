@@ -1,4 +1,11 @@
-"""Anti-entropy scheduling: the choice of time and peer for full state exchanges."""
+"""Anti-entropy scheduling: the choice of time and peer for full state exchanges.
+
+Every packet carries a *digest* of its sender's roster. Where gossip alone does not make the digests
+equal, or a member's claims do not fit a datagram, two nodes exchange their whole state over TCP
+(`flip.membership.sync`). A node also needs an *initial sync* with a quorum, by equal digests or by
+an exchange, before it is ready. `Membership` calls this module after each event that may make an
+exchange due.
+"""
 
 from __future__ import annotations
 
@@ -76,31 +83,46 @@ class AntiEntropy:
         self._exchanges = exchanges
         self._begin = begin
         self._probe = probe
-        self._tried: dict[str, float] = {}
-        self._asked = self._began = float("-inf")
+        self._tried_at: dict[str, float] = {}  # by peer: the latest attempt
+        self._last_attempt = float("-inf")  # the latest of those times
+        self._asked = float("-inf")  # when a random peer or a third party was last tried
+        # By member: the stamp of the record whose claims were last fetched, and the time.
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
 
     def acked(self, peer: str) -> None:
         """Handle an ack from `peer`, which may be needed for the initial sync with a quorum."""
+        tracker = self._quorum_tracker
         if self._digests.agrees(peer):
-            self._quorum_tracker.synced(peer)
-            if self._large and (peers := self._quorum_tracker.to_sync()):
+            tracker.synced(peer)
+            if self._is_large_cluster and (peers := tracker.to_sync()):
                 # Other peers probably agree too, and a ping shows that without an exchange.
                 self._probe(self._rng.sample(peers, min(FOLLOW_UPS, len(peers))))
-        elif not (self._large or self._quorum_tracker.ready or self._quorum_tracker.in_sync(peer)):
+        elif not self._is_large_cluster and not tracker.ready and not tracker.in_sync(peer):
             self._try(peer)
 
     def start_due(self) -> None:
         """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
-        if self._quorum_tracker.ready and not (
-            self._digests.differing or self._exchanges.errors or self._roster.unread
-        ):
+        if self._quorum_tracker.ready and not self._has_work():
             return
-        if self._large:
+        if self._is_large_cluster:
             # Exchanges follow one another, so that they slow down when the nodes do.
-            if self._exchanges.busy and self._now - self._began < self._pause:
+            if self._exchanges.busy and self._now - self._last_attempt < self._pause:
                 return
             self._continue_initial_sync()
+        overdue_peer = self._longest_overdue_peer()
+        if overdue_peer is not None:
+            self._try(overdue_peer)
+        elif self._is_cut_off:
+            self._try_random_peer()
+        self._retry_failed_peers()
+        self._fetch_unknown_claims()
+
+    def _has_work(self) -> bool:
+        """Return whether a digest differs, an exchange has failed, or claims are unknown."""
+        return bool(self._digests.differing or self._exchanges.errors or self._roster.unread)
+
+    def _longest_overdue_peer(self) -> str | None:
+        """Return the overdue peer that has differed longest, of those that can be tried now."""
         replies = self._quorum_tracker.last_direct_reply
         patience = 2 * self._config.current.gossip_interval
         overdue = [
@@ -110,27 +132,39 @@ class AntiEntropy:
             and self._quorum_tracker.reachable.get(peer)
             and self._may_try(peer)
         ]
-        if overdue:
-            self._try(min(overdue)[1])
-        elif self._is_cut_off and self._now - self._asked >= self._pause:
-            # TCP may work where UDP gets no reply: behind a firewall, or when another process with
-            # this node's ID receives the replies (D9).
+        if not overdue:
+            return None
+        _, peer = min(overdue)
+        return peer
+
+    def _try_random_peer(self) -> None:
+        """Try TCP, which may work where UDP gets no reply.
+
+        That happens behind a firewall, or when a different process with this node's ID receives the
+        replies (D9 in docs/internals/design.md).
+        """
+        if self._now - self._asked >= self._pause:
             self._asked = self._now
             if self._roster.others:  # a single-node cluster has no quorum after leaving
                 self._begin(self._rng.choice(self._roster.others))
-        # Retry failed peers, so that the error clears once an operator has unblocked TCP.
+
+    def _retry_failed_peers(self) -> None:
+        """Retry failed peers, so that the error clears once an operator has unblocked TCP."""
         for peer in list(self._exchanges.errors):
             if self._quorum_tracker.reachable.get(peer) and self._may_try(peer, RECHECK):
                 self._try(peer)
+
+    def _fetch_unknown_claims(self) -> None:
         for member in self._roster.unread:
             # The claims of an absent member do not count, and may never have reached any peer.
             if self._roster.present(member.id):
                 self.fetch(member, member.id)
 
     def _continue_initial_sync(self) -> None:
-        if self._now - self._began < self._health.backoff:
+        if self._now - self._last_attempt < self._health.backoff:
             return
-        if peers := [peer for peer in self._quorum_tracker.to_sync() if self._may_try(peer)]:
+        peers = [peer for peer in self._quorum_tracker.to_sync() if self._may_try(peer)]
+        if peers:
             self._try(self._rng.choice(peers))
 
     @property
@@ -138,16 +172,16 @@ class AntiEntropy:
         return not (self._quorum_tracker.has_quorum or self._quorum_tracker.starting)
 
     @property
-    def _large(self) -> bool:
+    def _is_large_cluster(self) -> bool:
         return len(self._roster.others) > SMALL
 
     def fetch(self, member: Member, source: str) -> None:
         """Fetch a member's claims, preferably from `source`, which just sent its record."""
         if member.id == self._roster.me or member.record is None:
             return
-        stamp, since = self._fetches.get(member.id, (None, 0.0))
-        if stamp == member.record.stamp:
-            if self._now - since < self._config.current.gossip_interval:
+        fetched_stamp, fetched_at = self._fetches.get(member.id, (None, 0.0))
+        if fetched_stamp == member.record.stamp:
+            if self._now - fetched_at < self._config.current.gossip_interval:
                 return
             source = member.id  # the peer asked earlier did not have this record's claims
             if member.missing or member.id in self._exchanges.errors:
@@ -163,18 +197,19 @@ class AntiEntropy:
         peers = [id for id in self._roster.others if id != member and reachable.get(id)]
         if peers and self._now - self._asked >= self._pause:
             self._asked = self._now
-            self._try(min(peers, key=lambda id: self._tried.get(id, float("-inf"))))
+            self._try(min(peers, key=lambda id: self._tried_at.get(id, float("-inf"))))
 
     def _first_reachable(self, *preferred: str) -> str | None:
-        able = [id for id in self._roster.others if self._quorum_tracker.reachable.get(id)]
+        """Return the first reachable one of `preferred`, or else a random reachable peer."""
+        reachable = [id for id in self._roster.others if self._quorum_tracker.reachable.get(id)]
         for peer in preferred:
-            if peer in able:
+            if peer in reachable:
                 return peer
-        return self._rng.choice(able) if able else None
+        return self._rng.choice(reachable) if reachable else None
 
     def _may_try(self, peer: str, pause: float | None = None) -> bool:
         pause = self._pause if pause is None else pause
-        return self._now - self._tried.get(peer, float("-inf")) >= pause
+        return self._now - self._tried_at.get(peer, float("-inf")) >= pause
 
     @property
     def _pause(self) -> float:
@@ -183,7 +218,8 @@ class AntiEntropy:
 
     def _try(self, peer: str) -> None:
         if self._may_try(peer):
-            self._tried[peer] = self._began = self._now
+            self._last_attempt = self._now
+            self._tried_at[peer] = self._last_attempt
             self._begin(peer)
 
     @property

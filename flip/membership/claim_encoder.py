@@ -1,8 +1,12 @@
 """Keeps this node's claims small while it releases the data points of an earlier configuration.
 
-Such claims are sent by name while they fit a datagram, because every node can read names. Otherwise
+`OwnRecord` encodes its claims into a *body* here. Claims are normally bitmaps over a system's
+configured list of data points. Claims to data points that are no longer in that list are
+*leftovers*.
+
+Leftovers are sent by name while they fit a datagram, because every node can read names. Otherwise
 peers would have to fetch each update over TCP, and could acquire nothing in the meantime (R2). They
-then become bitmaps over a former list: that of the earlier configuration, which the peers have
+then become bitmaps over a *former list*: that of the earlier configuration, which the peers have
 already, or else a list of the names, which they fetch once.
 
 A renamed system does not wait until its names are too long. Bitmaps cost less CPU, and peers need
@@ -40,7 +44,8 @@ class ClaimEncoder:
         self._fits = fits
         self._former: dict[str, DataList] = {}
         self._still_configured: set[str] = set()  # systems whose former list is in `data`
-        self._assumed_support: bool | None = None  # None unless the last body depends on it
+        # Whether the peers could read former lists; None unless the last body depends on that.
+        self._assumed_support: bool | None = None
 
     @property
     def stale(self) -> bool:
@@ -64,7 +69,8 @@ class ClaimEncoder:
         self._assumed_support = None
         leftovers = unlisted(claims, self._data)
         renamed = all(self._is_renamed(system, names) for system, names in leftovers.items())
-        if sum(map(len, leftovers.values())) <= (MOST_RENAMED if renamed else MOST_NAMES):
+        most_by_name = MOST_RENAMED if renamed else MOST_NAMES
+        if sum(map(len, leftovers.values())) <= most_by_name:
             body = encode_claims(claims, self._data)
             if not leftovers or self._fits(body):
                 return body
@@ -83,7 +89,8 @@ class ClaimEncoder:
         """Return a list with all of `names`, if possible the one that the peers have."""
         former = self._former.get(system)
         if former is None or not former.covers(names):
-            former = self._former[system] = DataList.of(tuple(sorted(names)))
+            former = DataList.of(tuple(sorted(names)))
+            self._former[system] = former
             self._still_configured.discard(system)
         return former
 

@@ -68,15 +68,14 @@ class Confirmations:
             self._check(id)
         for id in ids:
             member = self._roster[id]
-            self._confirmations[id] = _Confirmation(
-                member.record.boot if member.record is not None else None
-            )
+            boot = None if member.record is None else member.record.boot
+            self._confirmations[id] = _Confirmation(boot)
             self._roster.accuse(id, member.incarnation, (OPERATOR,))
 
     def _check(self, id: str) -> None:
         if id not in self._roster:
-            known = ", ".join(self._roster.others) or "none"
-            raise CannotConfirm(f"Unknown node {id!r}; the peers are: {known}.")
+            peers = ", ".join(self._roster.others) or "none"
+            raise CannotConfirm(f"Unknown node {id!r}; the peers are: {peers}.")
         if id == self._roster.me:
             raise CannotConfirm(f"{id} is this node. To take it down, stop its process.")
         reachable = self._quorum_tracker.reachable.get(id)
@@ -100,8 +99,10 @@ class Confirmations:
         """Return the confirmations, including those that were given to a peer."""
         confirmed = []
         for id in sorted(self._roster.confirmed - {self._roster.me}):
-            one = self._confirmations.get(id, _Confirmation(None, repeats=0))
-            confirmed.append((id, self._roster[id].accused, one.boot, one.repeats))
+            confirmation = self._confirmations.get(id, _Confirmation(None, repeats=0))
+            confirmed.append(
+                (id, self._roster[id].accused, confirmation.boot, confirmation.repeats)
+            )
         return ConfirmationsMemory(tuple(confirmed))
 
     def resume(self, memory: ConfirmationsMemory) -> None:
@@ -112,6 +113,7 @@ class Confirmations:
                 self._roster.merge((Update(id, accused=accused, voters=(OPERATOR,)),), PREVIOUS_RUN)
 
     def _changed(self, change: Change) -> None:
+        """Cast a confirmation again if an update has voided it, unless the member has returned."""
         confirmation = self._confirmations.get(change.member)
         record = change.record
         if confirmation is None:

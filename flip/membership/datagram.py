@@ -3,6 +3,9 @@
 Unauthenticated input cannot raise an exception here, grow memory, or cost more than a failed
 decryption. Members are identified by ID, never by source address; replies go to the configured
 address.
+
+Each packet carries its sender's incarnation, a *digest* of its roster, and as many *updates* of
+members' records and votes as fit.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ from flip.wire.seal import OLDEST_VERSION, Opened, Seal, Transport
 
 LOG_PAUSE = 10.0  # seconds between log lines about the same kind of problem
 SHOW_PAUSE = 1.0  # seconds between packets that send a member its own newer record
-# seconds; each renumbering loses the packets that the new counter overtakes
+# Seconds between jumps of the packet counter; each loses the packets that it overtakes.
 RENUMBERING_PAUSE = 1.0
 
 Address = tuple[str, int]
@@ -72,6 +75,8 @@ class GossipProtocol(DatagramProtocol):
         its updates have been merged.
     :ivar differing: the time since which each diverged peer's packets have carried a different
         digest.
+    :ivar traffic: counts of packets and bytes, by outcome.
+    :ivar mute: if set, nothing is sent, and received packets are ignored.
     """
 
     noisy = False
@@ -93,15 +98,15 @@ class GossipProtocol(DatagramProtocol):
         self._own = roster[roster.me]
         self._dissemination = dissemination
         self._addresses = dict(addresses)
-        self._largest = largest_message(addresses)
-        self._digests: dict[str, int] = {}
+        self._largest_message = largest_message(addresses)
+        self._digests: dict[str, int] = {}  # by peer: the digest in its last packet
         self.differing: dict[str, float] = {}
-        self._last_allowed: dict[str, float] = {}
+        self._last_allowed: dict[str, float] = {}  # by rate-limited topic
 
     def switch(self, addresses: Mapping[str, Address]) -> None:
         """Apply a new set of members and their addresses."""
         self._addresses = dict(addresses)
-        self._largest = largest_message(addresses)
+        self._largest_message = largest_message(addresses)
         for id in self._digests.keys() - addresses.keys():
             del self._digests[id]
             self.differing.pop(id, None)
@@ -127,7 +132,7 @@ class GossipProtocol(DatagramProtocol):
         self.traffic["unreceived"] += 1
         if self._rate_limit_allows(f"receive {error.errno}"):
             _log.warn(
-                "cannot receive UDP packets: {error} ({name})", error=error, name=_name(error)
+                "cannot receive UDP packets: {error} ({name})", error=error, name=_errno_name(error)
             )
 
     def passed_over(self) -> None:
@@ -135,12 +140,15 @@ class GossipProtocol(DatagramProtocol):
         self.traffic["passed_over"] += 1
 
     def _learn(self, opened: Opened, message: Datagram) -> None:
+        """Merge a packet's updates, and record its sender's version, incarnation and digest."""
         sender = opened.sender
         member = self._roster[sender]
         record = member.record
         # Until this run's record arrives, assume that the peer may be an older version of flip.
-        has_record = record is not None and record.boot == opened.boot
-        self._seal.set_version(sender, record.protocol if record and has_record else OLDEST_VERSION)
+        if record is not None and record.boot == opened.boot:
+            self._seal.set_version(sender, record.protocol)
+        else:
+            self._seal.set_version(sender, OLDEST_VERSION)
         incarnation = member.incarnation
         if message.incarnation < incarnation:
             self._show_its_own_record(sender)
@@ -148,7 +156,7 @@ class GossipProtocol(DatagramProtocol):
             self._roster.merge(message.updates, sender)
             self._roster.witness(sender, message.incarnation)
             incarnation = member.incarnation
-        if message.incarnation == incarnation:
+        if message.incarnation == incarnation:  # so the packet is from the member's current run
             self._seal.keep(sender, opened.boot)
         self._digests[sender] = message.digest
         if message.digest == self._roster.digest:
@@ -193,27 +201,34 @@ class GossipProtocol(DatagramProtocol):
             self._seal.renumber()
 
     def ping(self, peer: str, nonce: int, response: int = 0) -> None:
+        """Send a ping; `response` returns the challenge of the peer's last ack, or is 0."""
         piggyback = self._piggyback(peer)
         digest = self._roster.digest
         self._write(peer, Ping(self._own.incarnation, digest, nonce, piggyback, response))
 
     def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
+        """Report that `target`, which is this node or one that it pinged for `peer`, is alive."""
         piggyback = self._piggyback(peer)
-        own = self._own.incarnation
+        own_incarnation = self._own.incarnation
         digest = self._roster.digest
-        self._write(peer, Ack(own, digest, nonce, target, incarnation, piggyback, challenge))
+        self._write(
+            peer, Ack(own_incarnation, digest, nonce, target, incarnation, piggyback, challenge)
+        )
 
     def ping_req(self, peer: str, nonce: int, target: str) -> None:
+        """Ask `peer` to ping `target` on this node's behalf."""
         piggyback = self._piggyback(peer)
         digest = self._roster.digest
         self._write(peer, PingReq(self._own.incarnation, digest, nonce, target, piggyback))
 
     def nack(self, peer: str, nonce: int) -> None:
+        """Report that the target of the peer's `PingReq` has not answered, or was not pinged."""
         self._write(
             peer, Nack(self._own.incarnation, self._roster.digest, nonce, self._piggyback(peer))
         )
 
     def gossip(self, peer: str) -> None:
+        """Send a packet that carries only updates."""
         self._write(peer, Gossip(self._own.incarnation, self._roster.digest, self._piggyback(peer)))
 
     def send(
@@ -228,12 +243,13 @@ class GossipProtocol(DatagramProtocol):
         message.incarnation = self._own.incarnation
         message.digest = self._roster.digest
         size = len(encode(message)) + 2  # a longer array has a longer header
-        message.updates = self._piggyback(peer, max(0, size - self._largest))
+        message.updates = self._piggyback(peer, max(0, size - self._largest_message))
         self._write(peer, message)
 
     grant = send  # for lease messages
 
     def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
+        """Return the updates for a packet to `peer`, in `taken` bytes less than the usual room."""
         if len(self._roster.others) <= SMALL:
             differs = self._digests.get(peer) != self._roster.digest
         else:
@@ -259,7 +275,7 @@ class GossipProtocol(DatagramProtocol):
                     peer=peer,
                     address=_format_address(self._addresses[peer]),
                     error=error.strerror or error,
-                    name=_name(error),
+                    name=_errno_name(error),
                 )
             return
         self.traffic["sent"] += 1
@@ -293,7 +309,7 @@ class GossipProtocol(DatagramProtocol):
         return True
 
 
-def _name(error: OSError) -> str:
+def _errno_name(error: OSError) -> str:
     return errno.errorcode.get(error.errno or 0, "?")
 
 

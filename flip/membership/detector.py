@@ -3,6 +3,12 @@
 It uses SWIM's round-robin probing and indirect probes (Das, Gupta, Motivala, 2002) and Lifeguard's
 local health multiplier (arXiv 1707.00788). Votes replace SWIM's suspicion timer: each vote is the
 voter's first-hand evidence, and a quorum of votes marks a member down.
+
+A member is probed in the *rotation*, a few per round, and also when there is a reason to suspect
+it. A probe that is *missed* leads to a vote only if this node had quorum throughout, and other
+peers answered it meanwhile (D3). The vote accuses the incarnation that was known when the probe
+began (D4). `Membership` drives the `Detector`; rules D1 to D10 and R9 are in
+docs/internals/design.md.
 """
 
 from __future__ import annotations
@@ -31,12 +37,11 @@ from flip.wire.messages import RESTART_GRACE, RestartState, Status
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
 
-_log = Logger()
-
-
 HESITATION = 6  # timeouts after a missed probe, before a node that lags casts a first vote
 STARTING = 40  # the same for a member that has never been seen
 SECONDED = 3  # votes after which a node that lags probes the suspect ahead of its rotation
+
+_log = Logger()
 
 
 class RestartGrace:
@@ -57,7 +62,8 @@ class RestartGrace:
         self._duration = duration
         self._changed = changed
         self._timers = Timers(clock)
-        self._returning: dict[str, tuple[int, float]] = {}  # the run that ends, and the deadline
+        # By member: the boot ID of the run that ends, and the end of the grace period.
+        self._returning: dict[str, tuple[int, float]] = {}
 
     def __contains__(self, member: str) -> bool:
         return self._timers.pending(self._changed, member)
@@ -77,9 +83,11 @@ class RestartGrace:
         before = change.record_before
         if self._timers.stopped or record is None:
             return
-        if record.restart != RestartState.RESTARTING or change.state is not State.ALIVE:
+        is_restarting = record.restart == RestartState.RESTARTING and change.state is State.ALIVE
+        if not is_restarting:
             boot, _ = self._returning.get(member, (record.boot, 0.0))
-            if record.boot == boot or record.status != Status.JOINING:
+            new_run_is_joining = record.boot != boot and record.status == Status.JOINING
+            if not new_run_is_joining:
                 self._returning.pop(member, None)
             if member in self:
                 self._timers.cancel(self._changed, member)
@@ -117,7 +125,9 @@ class LoadShedding:
         """Return the number of members to probe in the next round."""
         if not self.sheds:
             return configured
-        return 1 if self._quorum_tracker.starting else max(1, configured // self._health.multiplier)
+        if self._quorum_tracker.starting:
+            return 1
+        return max(1, configured // self._health.multiplier)
 
     def is_unknown(self, id: str) -> bool:
         """Return whether a member of a large cluster has probably not started yet.
@@ -167,7 +177,7 @@ class ProbeTransport(Protocol):
 class Detector:
     """Probes members, in rotation and on demand, and casts failure votes.
 
-    :param judged: called after every probe result and every step.
+    :param judged: called after every probe result and every round.
     :param ask_witness: pings the witnesses, if any are configured.
     :param shifted: called when the rotation continues at a different phase.
     """
@@ -195,16 +205,17 @@ class Detector:
         self._config = config
         self._judged = judged
         self._ask_witness = ask_witness
-        self._load = LoadShedding(clock, roster, quorum_tracker, health)
+        self._shedding = LoadShedding(clock, roster, quorum_tracker, health)
         self._probes: dict[str, Probe] = {}
         self._rotation = Rotation(rng, roster)
-        self._early_votes: dict[str, float] = {}
-        self._reprobed: dict[str, float] = {}
-        self._again: set[str] = set()  # due in the rotation while their probe had no tries left
+        self._early_vote_at: dict[str, float] = {}
+        self._restarted_at: dict[str, float] = {}  # when `_reprobe` last restarted each probe
+        # The members that were due in the rotation while their probe had no tries left.
+        self._probe_again: set[str] = set()
         self._limiter = ProbeRateLimiter(clock, self._probe)
-        self._sweep = Sweep(rng, self._candidates, self._limiter.add)
+        self._sweep = Sweep(rng, self._sweep_candidates, self._limiter.add)
         self._rounds = RoundTimer(
-            clock, roster, config.current.gossip_interval, self._step, shifted
+            clock, roster, config.current.gossip_interval, self._run_round, shifted
         )
         self._passive = PassiveMonitor(
             clock,
@@ -287,11 +298,11 @@ class Detector:
 
     def ping_unreachable(self) -> None:
         """Ping one random peer that is not known to be reachable, regardless of the rotation."""
-        if self._load.sheds:
+        if self._shedding.sheds:
             return
         others = self._rotation.members()
         reachable = self._quorum_tracker.reachable
-        silent = [id for id in others if not (reachable.get(id) or self._load.is_unknown(id))]
+        silent = [id for id in others if not (reachable.get(id) or self._shedding.is_unknown(id))]
         if silent and self._limiter.take():
             id = self._rng.choice(silent)
             running = self._probes.get(id)
@@ -313,7 +324,8 @@ class Detector:
         others = self._roster.others
         rounds = self._rounds
         per_round = self._config.current.ping_per_interval
-        if id != rounds.predecessor or len(others) > per_round or not rounds.running:
+        round_covers_all = len(others) <= per_round
+        if id != rounds.predecessor or not round_covers_all or not rounds.running:
             return 0
         if len(others) > 1:
             rounds.stagger()
@@ -337,23 +349,25 @@ class Detector:
             self._health.score or tracker.silent_since or self._roster.absent
         )
 
-    def _step(self) -> None:
-        count = self._load.per_round(self._config.current.ping_per_interval)
+    def _run_round(self) -> None:
+        count = self._shedding.per_round(self._config.current.ping_per_interval)
         monitored = self._passive.peer if self._is_calm() else None
         for id in self._rotation.next(count):
-            if (
-                id != monitored
-                and not self._probe(id, in_rotation=True)
-                and id in self._probes
-                and self._probes[id].exhausted
-            ):
-                self._again.add(id)
+            if id == monitored:
+                continue
+            started = self._probe(id, in_rotation=True)
+            if not started and id in self._probes and self._probes[id].exhausted:
+                self._probe_again.add(id)
         self._judged()
 
     def _ping_overdue(self, id: str) -> None:
         self._probe(id, in_rotation=True, overdue=True)
 
     def _probe(self, id: str, *, in_rotation: bool = False, overdue: bool = False) -> bool:
+        """Start a probe, unless the member has one or needs none; return whether it started.
+
+        :param overdue: an expected ping from the member has not arrived.
+        """
         if id in self._probes or id not in self._roster or self._roster.state(id) is State.LEFT:
             return False
         if id in self.grace:
@@ -369,7 +383,7 @@ class Detector:
             doubt=self._start_sweep,
             overdue=self._overdue(id, already=overdue),
             alert=in_rotation,
-            once=self._load.pings_once(id, self._timeout),
+            once=self._shedding.pings_once(id, self._timeout),
         )
         self._probes[id] = probe
         probe.start().addCallback(self._ended, probe).addErrback(_log_failure)
@@ -384,7 +398,8 @@ class Detector:
         :param already: an expected ping from the member is overdue.
         """
         tracker = self._quorum_tracker
-        if self._health.score or not 1 < len(self._roster.others) <= HELPERS + 1:
+        all_peers_help = 1 < len(self._roster.others) <= HELPERS + 1
+        if self._health.score or not all_peers_help:
             return math.inf
         if not tracker.reachable.get(id) or id not in tracker.round_trip:
             return math.inf
@@ -402,27 +417,29 @@ class Detector:
             self.probe_soon((id,))
 
     def _ask_others(self, probe: Probe) -> None:
+        """Ask some reachable peers to ping a probe's target, unless that is futile."""
         if self._ask_witness is not None:
             # A vote resulting from this probe needs a witness reply from the probe's second half.
             self._ask_witness()
-        if self._load.is_unknown(probe.target):
+        if self._shedding.is_unknown(probe.target):
             return  # a peer that could reach it would have gossiped its record
-        if self._load.sheds and probe.tries != TRIES - 1:
+        if self._shedding.sheds and probe.tries != TRIES - 1:
             return  # the ack is probably queued here
         if not self._roster.present(probe.target):
             return  # already down by quorum: the member has to respond directly to return
         absent = self._roster.absent
         reachable = self._quorum_tracker.reachable
-        able = [
+        helpers = [
             id
             for id in self._roster.others
             if id != probe.target and reachable.get(id) and id not in absent
         ]
         # A helper sends a nack after a sixth of the timeout, too late for the last try.
-        probe.nacks_due = probe.nacks_due or (bool(able) and probe.tries < TRIES)
+        if helpers and probe.tries < TRIES:
+            probe.nacks_due = True
         # An indirect probe costs five datagrams, so a slow node asks fewer helpers.
         count = max(1, HELPERS - self._health.score)
-        self._transport.ping_req(probe, self._rng.sample(able, min(count, len(able))))
+        self._transport.ping_req(probe, self._rng.sample(helpers, min(count, len(helpers))))
 
     def _ended(self, verdict: Verdict, probe: Probe) -> None:
         del self._probes[probe.target]
@@ -433,8 +450,8 @@ class Detector:
             self._missed(probe)
         elif self._rounds.running:
             self.probe_soon((probe.target,))
-        if probe.target in self._again:
-            self._again.discard(probe.target)
+        if probe.target in self._probe_again:
+            self._probe_again.discard(probe.target)
             self.probe_soon((probe.target,))
         self._sweep.ended(probe.target, missed=verdict is Verdict.MISSED)
         # An ack cannot change the quorum or the readiness of a node that has both.
@@ -442,26 +459,29 @@ class Detector:
             self._judged()
 
     def _missed(self, probe: Probe) -> None:
+        """Vote against the target of a failed probe, or probe it again, or do neither (D3)."""
         if probe.nacks_due and not probe.helped and self._quorum_tracker.has_quorum:
             # Without quorum, no helper is expected to respond and no vote can be cast.
             self._health.worsen("no peer responded to indirect probe requests")
         # A probe that began without quorum may have failed because of this node's own network.
-        has_quorum = (
+        had_quorum_throughout = (
             self._quorum_tracker.has_quorum and probe.began >= self._quorum_tracker.quorum_since
         )
         self._quorum_tracker.missed(probe.target, probe.began)
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
-        if has_quorum and (probe.once or self._load.hesitates(probe.target, self._timeout)):
-            if not self._load.is_unknown(probe.target):
+        if not had_quorum_throughout:
+            if self._quorum_tracker.has_quorum:
                 self.probe_soon((probe.target,))
-        elif has_quorum and self._others_replied(probe.began, probe.target, witnessed):
+        elif probe.once or self._shedding.hesitates(probe.target, self._timeout):
+            if not self._shedding.is_unknown(probe.target):
+                self.probe_soon((probe.target,))
+        elif self._others_replied(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
-        elif self._quorum_tracker.has_quorum and not has_quorum:
-            self.probe_soon((probe.target,))
 
     def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:
+        """Return whether enough other peers have replied to show that this node's network works."""
         needed = min(self._quorum_tracker.needed_to_vote(witnessed=witnessed) - 1, OTHERS)
         return self._quorum_tracker.replies_since(since, other_than=suspect) >= needed
 
@@ -472,10 +492,11 @@ class Detector:
             self._roster.accuse(suspect, incarnation, voters)
 
     def _start_sweep(self, probe: Probe) -> None:
+        """Probe a sample of other peers, unless the silent one was already unreachable (D1)."""
         if self._quorum_tracker.reachable.get(probe.target, True):
             self._sweep.start(probe.target)
 
-    def _candidates(self) -> list[str]:
+    def _sweep_candidates(self) -> list[str]:
         """Return the members worth sweeping: not seen recently, and not being probed."""
         recently = self._clock.seconds() - self._timeout / 3
         left = self._roster.left
@@ -489,26 +510,37 @@ class Detector:
         ]
 
     def _changed(self, change: Change) -> None:
+        """React to a peer's restart or leave, to votes against it, and to its refutation."""
         if change.member == self._roster.me:
             return
         self.grace.learn(change)
         if change.state is State.LEFT:
             self._quorum_tracker.member_left(change.member)
             self._sweep.ended(change.member, missed=False)
-        accused = change.new_votes - {self._roster.me} and self._roster.me not in change.votes
-        if accused and self._load.follows(change.member):
+        accused_by_others = bool(change.new_votes - {self._roster.me})
+        has_voted = self._roster.me in change.votes
+        if accused_by_others and not has_voted and self._shedding.follows(change.member):
             self._reprobe(change.member)
+        if self._quorum_tracker.reachable.get(change.member) is False:
+            self._unreachable_member_changed(change)
+
+    def _unreachable_member_changed(self, change: Change) -> None:
+        """Probe an unreachable member again if its incarnation has risen."""
         record = change.record
         before = change.record_before
-        risen = record is not None and (before is None or record.incarnation > before.incarnation)
-        if risen and self._quorum_tracker.reachable.get(change.member) is False:
-            # A restart is not a refutation, and other peers may well learn of it first.
-            same_run = record is not None and before is not None and record.boot == before.boot
-            if same_run and change.source != change.member:
-                self._vote_early(change.member)
-            self._reprobe(change.member)
+        if record is None:
+            return
+        if before is not None and record.incarnation <= before.incarnation:
+            return
+        # A restart is not a refutation, and other peers may well learn of it first.
+        is_refutation = before is not None and record.boot == before.boot
+        is_second_hand = change.source != change.member
+        if is_refutation and is_second_hand:
+            self._vote_early(change.member)
+        self._reprobe(change.member)
 
     def _grace_changed(self, id: str) -> None:
+        """Abort or start the probe of a member whose restart exemption began or ended."""
         if id in self._probes:
             self._probes[id].stop()
         else:
@@ -525,8 +557,8 @@ class Detector:
         now = self._clock.seconds()
         if running is None or running.accused == self._roster[id].incarnation:
             self.probe_soon((id,))
-        elif now - self._reprobed.get(id, -self._timeout) >= self._timeout:
-            self._reprobed[id] = now
+        elif now - self._restarted_at.get(id, -self._timeout) >= self._timeout:
+            self._restarted_at[id] = now
             running.stop()
 
     def _vote_early(self, suspect: str) -> None:
@@ -536,16 +568,13 @@ class Detector:
         `timeout` (rule D10 of docs/internals/design.md).
         """
         now = self._clock.seconds()
-        if now - self._early_votes.get(suspect, -self._timeout) < self._timeout:
+        if now - self._early_vote_at.get(suspect, -self._timeout) < self._timeout:
             return
         recently = now - self._timeout - self._rounds.interval
         witnessed = self._quorum_tracker.witnessed(recently)
-        if (
-            self._quorum_tracker.has_quorum
-            and not self._load.sheds
-            and self._others_replied(recently, suspect, witnessed)
-        ):
-            self._early_votes[suspect] = now
+        may_vote = self._quorum_tracker.has_quorum and not self._shedding.sheds
+        if may_vote and self._others_replied(recently, suspect, witnessed):
+            self._early_vote_at[suspect] = now
             self._vote(suspect, self._roster[suspect].incarnation, witnessed)
 
 
@@ -557,9 +586,9 @@ def rotation(config: Config) -> float:
     """Return the longest time, in seconds, that a node needs to probe every peer once.
 
     This is R in docs/internals/failure-detection.md. A member may be first in one round and last in
-    the next, 2 (n - 1) - 1 probes later, at `ping_per_interval` probes per step.
+    the next, 2 (n - 1) - 1 probes later, at `ping_per_interval` probes per round.
     """
     others = len(config.servers) - 1
-    step = config.ping_per_interval
-    steps = 1 if others <= step else math.ceil((2 * others - 1) / step)
-    return steps * config.gossip_interval
+    per_round = config.ping_per_interval
+    rounds = 1 if others <= per_round else math.ceil((2 * others - 1) / per_round)
+    return rounds * config.gossip_interval

@@ -44,8 +44,9 @@ class Dissemination:
     def __init__(self, roster: Roster, room: int, rng: random.Random) -> None:
         self._roster = roster
         self._rng = rng
-        # Insertion order is age: a member that changes again moves to the end.
-        self._sent: dict[str, int] = {}
+        # The queue, by member. Insertion order is age: one that changes again moves to the end.
+        self._times_sent: dict[str, int] = {}
+        # By member: its full update, the form that `_reduced` gives it, and the size of that.
         self._fitting: dict[str, tuple[Update, Update, int]] = {}
         self.switch(room)
         roster.subscribe(self._changed)
@@ -54,18 +55,18 @@ class Dissemination:
         """Adapt to the roster's current members and to `room` bytes per packet."""
         roster = self._roster
         self._room = room
-        self._longest = max(len(encode(id)) for id in (roster.me, *roster.others, *OUTSIDERS))
-        self._limit = RETRANSMISSIONS * math.ceil(math.log2(len(roster) + 1))
-        self._sent = {id: times for id, times in self._sent.items() if id in roster}
+        self._longest_id = max(len(encode(id)) for id in (roster.me, *roster.others, *OUTSIDERS))
+        self._most_sends = RETRANSMISSIONS * math.ceil(math.log2(len(roster) + 1))
+        self._times_sent = {id: times for id, times in self._times_sent.items() if id in roster}
         self._fitting.clear()
 
     def _changed(self, change: Change) -> None:
-        self._sent.pop(change.member, None)
-        self._sent[change.member] = 0
+        self._times_sent.pop(change.member, None)
+        self._times_sent[change.member] = 0
 
     def forget(self) -> None:
         """Drop all queued updates."""
-        self._sent.clear()
+        self._times_sent.clear()
 
     def about(self, id: str) -> Update | None:
         """Return a member's update, reduced to fit one packet, or None if its record does not."""
@@ -74,7 +75,8 @@ class Dissemination:
 
     def fits(self, update: Update) -> bool:
         """Return whether an update fits one packet with its claims."""
-        return self._reduced(update)[0].claims is not None
+        reduced, _ = self._reduced(update)
+        return reduced.claims is not None
 
     def updates(self, peer: str, *, differs: bool, taken: int = 0) -> tuple[Update, ...]:
         """Select the updates to piggyback on a packet to `peer`.
@@ -82,7 +84,7 @@ class Dissemination:
         :param differs: whether the peer's last digest differed from this node's.
         :param taken: bytes of the available space that the message itself needs.
         """
-        if not (self._sent or differs or self._roster[peer].votes):
+        if not (self._times_sent or differs or self._roster[peer].votes):
             return ()
         chosen: list[Update] = []
         room = self._room - taken
@@ -100,10 +102,12 @@ class Dissemination:
                 room -= size
                 chosen.append(update)
                 if is_queued:
-                    self._count(id)
+                    self._count_send(id)
                 continue
             if is_queued and size > self._room:
-                del self._sent[id]  # too large for any datagram; left to anti-entropy over TCP
+                del self._times_sent[
+                    id
+                ]  # too large for any datagram; left to anti-entropy over TCP
             too_large += 1
             if too_large == PATIENCE:
                 break
@@ -111,7 +115,7 @@ class Dissemination:
 
     def _candidates(self, differs: bool) -> Iterator[tuple[str, bool]]:
         """Yield members in order of priority, each with whether its update is queued."""
-        queued = tuple(self._sent)
+        queued = tuple(self._times_sent)
         for id in reversed(queued):
             yield id, True
         me = self._roster.me
@@ -127,18 +131,20 @@ class Dissemination:
             if id not in yielded and (member.record is not None or member.voters):
                 yield id, False
 
-    def _count(self, id: str) -> None:
-        self._sent[id] += 1
-        if self._sent[id] >= self._limit:
-            del self._sent[id]
+    def _count_send(self, id: str) -> None:
+        self._times_sent[id] += 1
+        if self._times_sent[id] >= self._most_sends:
+            del self._times_sent[id]
 
     def _fit(self, id: str) -> tuple[Update, int]:
         """Return a member's update, reduced to fit one packet, and its size in bytes."""
         update = self._roster[id].update
         cached = self._fitting.get(id)
-        if cached is None or cached[0] is not update:
-            cached = self._fitting[id] = update, *self._reduced(update)
-        _, fitting, size = cached
+        if cached is not None and cached[0] is update:
+            _, fitting, size = cached
+        else:
+            fitting, size = self._reduced(update)
+            self._fitting[id] = update, fitting, size
         return (fitting, size) if size <= self._room else self._with_fewer_voters(fitting)
 
     def _reduced(self, update: Update) -> tuple[Update, int]:
@@ -155,8 +161,8 @@ class Dissemination:
 
     def _accusation(self, id: str) -> tuple[Update, int]:
         """Return an update with only the votes against a member, and its size in bytes."""
-        known = self._roster[id].update
-        accusation = Update(id, accused=known.accused, voters=known.voters)
+        update = self._roster[id].update
+        accusation = Update(id, accused=update.accused, voters=update.voters)
         size = len(encode(accusation))
         return (accusation, size) if size <= self._room else self._with_fewer_voters(accusation)
 
@@ -167,8 +173,8 @@ class Dissemination:
         size = len(encode(fewer))
         if not voters or size > self._room:
             return fewer, size
-        # A longer array has a longer header.
-        count = max(0, int((self._room - size) * VOTERS_SHARE) - 2) // self._longest
+        room = int((self._room - size) * VOTERS_SHARE) - 2  # a longer array has a longer header
+        count = max(0, room) // self._longest_id
         start = self._rng.randrange(len(voters))
         chosen = (voters[start:] + voters[:start])[:count]
         fewer = replace(update, voters=tuple(sorted(chosen)))
@@ -196,7 +202,7 @@ class GossipBatcher:
         self._gossip = gossip
         self._backoff = backoff
         self._concerned: set[str] = set()
-        self._last = float("-inf")
+        self._last_push = float("-inf")
         self._timers = Timers(clock)
 
     def soon(self, concerned: frozenset[str], *, relayed: bool = False) -> None:
@@ -210,7 +216,7 @@ class GossipBatcher:
         pause = RELAY_PAUSE if relayed else 0.0
         if len(self._roster.others) > SMALL:
             pause = max(pause, self._backoff())
-        wait = max(0.0, self._last + pause - self._clock.seconds())
+        wait = max(0.0, self._last_push + pause - self._clock.seconds())
         due = self._timers.deadline(self._push)
         if due is None or due - self._clock.seconds() > wait:
             self._timers.start(wait, self._push)
@@ -220,12 +226,12 @@ class GossipBatcher:
         self._timers.clear()
 
     def _push(self) -> None:
-        self._last = self._clock.seconds()
+        self._last_push = self._clock.seconds()
         others = self._roster.others
         chosen = set(others)
         if len(others) > SMALL:
             concerned = {id for id in self._concerned if id in self._roster}
-            chosen = concerned - {self._roster.me} | set(self._rng.sample(others, FANOUT))
+            chosen = (concerned - {self._roster.me}) | set(self._rng.sample(others, FANOUT))
         self._concerned.clear()
         for peer in sorted(chosen - self._roster.left):
             self._gossip(peer)

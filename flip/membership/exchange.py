@@ -2,6 +2,9 @@
 
 Only an ack that carries the nonce of a ping proves liveness, and only as of the time that ping was
 sent.
+
+A node that gets no ack asks *helpers* to ping the target for it (`PingReq`). A helper relays the
+target's ack, or sends a *nack*, which shows that the helper itself is reachable.
 """
 
 from __future__ import annotations
@@ -28,6 +31,8 @@ MAX_INDIRECT_PROBES = 64
 
 @dataclass(slots=True)
 class _Request:
+    """A `Ping` or `PingReq` of a probe; `asked` is the target or the helper that it was sent to."""
+
     probe: Probe
     asked: str
     sent: float
@@ -35,7 +40,7 @@ class _Request:
 
 @dataclass(slots=True)
 class _IndirectProbe:
-    """A ping sent on behalf of another member."""
+    """A ping sent on behalf of the member `client`, whose request had this `nonce`."""
 
     client: str
     nonce: int
@@ -82,11 +87,11 @@ class Exchange:
         self._acked = acked
         self._pinged = pinged
         self._timers = Timers(clock)
-        self._challenges: dict[str, int] = {}
-        self._consulted: set[Probe] = set()
-        self._requests: dict[int, _Request] = {}
-        self._indirect_probes: dict[int, _IndirectProbe] = {}
-        self._indirect_counts: Counter[str] = Counter()
+        self._challenges: dict[str, int] = {}  # by peer: to be returned in the next ping
+        self._consulted: set[Probe] = set()  # the pings of `consult`
+        self._requests: dict[int, _Request] = {}  # by nonce
+        self._indirect_probes: dict[int, _IndirectProbe] = {}  # by the nonce of this node's ping
+        self._indirect_counts: Counter[str] = Counter()  # by client
         protocol.answers |= {
             Ping: self._ping_received,
             Ack: self._ack_received,
@@ -97,12 +102,12 @@ class Exchange:
 
     def ping(self, probe: Probe) -> None:
         """Send one ping with a fresh nonce; a matching ack calls `Probe.answered`."""
-        self._ping(probe.target, self._ask(probe, probe.target))
+        self._ping(probe.target, self._new_request(probe, probe.target))
 
     def ping_req(self, probe: Probe, helpers: Iterable[str]) -> None:
         """Ask each helper to ping the probe's target."""
         for peer in helpers:
-            self._protocol.ping_req(peer, self._ask(probe, peer), probe.target)
+            self._protocol.ping_req(peer, self._new_request(probe, peer), probe.target)
 
     def forget(self, probe: Probe) -> None:
         """Discard the nonces of a finished probe, so that late replies are ignored."""
@@ -115,9 +120,9 @@ class Exchange:
         It also fires after a fifth of `ping_timeout`, because a slower link fails its probes, and
         at once if the member has recently been reachable only indirectly.
         """
-        direct = self._quorum_tracker.last_direct_ack.get(member)
-        latest = self._quorum_tracker.last_any_ack.get(member, 0.0)
-        if direct is None or latest - direct > self._timeout:
+        direct_ack = self._quorum_tracker.last_direct_ack.get(member)
+        any_ack = self._quorum_tracker.last_any_ack.get(member, 0.0)
+        if direct_ack is None or any_ack - direct_ack > self._timeout:
             return succeed(None)
         ping = Probe(
             self._clock,
@@ -130,16 +135,16 @@ class Exchange:
         )
         self._consulted.add(ping)
 
-        def over(verdict: object) -> None:
+        def finished(verdict: object) -> None:
             self._consulted.discard(ping)
             self.forget(ping)
 
-        return ping.start().addCallback(over)
+        return ping.start().addCallback(finished)
 
     def switch(self, timeout: float) -> None:
         """Apply a new timeout, and cancel indirect probes for members no longer in the roster."""
         self._timeout = timeout
-        for ping in [one for one in self._consulted if one.target not in self._roster]:
+        for ping in [probe for probe in self._consulted if probe.target not in self._roster]:
             ping.stop()
         for nonce, indirect in list(self._indirect_probes.items()):
             if indirect.client not in self._roster or indirect.target not in self._roster:
@@ -157,7 +162,8 @@ class Exchange:
     def _ping(self, peer: str, nonce: int) -> None:
         self._protocol.ping(peer, nonce, self._challenges.pop(peer, 0))
 
-    def _ask(self, probe: Probe, peer: str) -> int:
+    def _new_request(self, probe: Probe, peer: str) -> int:
+        """Record a request of a probe to `peer`, and return its nonce."""
         nonce = self._rng.getrandbits(63)
         probe.nonces.append(nonce)
         self._requests[nonce] = _Request(probe, peer, self._clock.seconds())
@@ -165,7 +171,7 @@ class Exchange:
 
     def _ping_received(self, sender: str, ping: Ping) -> None:
         if self._quorum_tracker.reachable.get(sender) is False:
-            self._protocol.renumber()
+            self._protocol.renumber()  # it may be rejecting this node's packets as replays
         me = self._roster.me
         challenge = self._pinged(sender, ping.response)
         self._protocol.ack(sender, ping.nonce, me, self._roster[me].incarnation, challenge)
@@ -184,7 +190,7 @@ class Exchange:
             return
         if sender == ack.target:
             self._quorum_tracker.acked(sender, request.sent)
-        else:
+        else:  # a helper relays the target's ack
             self._roster.witness(ack.target, ack.target_incarnation)
             self._quorum_tracker.replied(sender, request.sent)
             self._quorum_tracker.mark_reachable(ack.target, request.sent)
@@ -194,7 +200,7 @@ class Exchange:
 
     def _nack_received(self, sender: str, nack: Nack) -> None:
         request = self._requests.get(nack.nonce)
-        if request is not None and request.asked == sender != request.probe.target:
+        if request is not None and sender == request.asked and sender != request.probe.target:
             request.probe.helped.add(sender)
             self._quorum_tracker.replied(sender, request.sent)
 
@@ -231,4 +237,5 @@ class Exchange:
     def _end_indirect(self, nonce: int) -> None:
         self._timers.cancel(self._send_nack, nonce)
         self._timers.cancel(self._end_indirect, nonce)
-        self._indirect_counts[self._indirect_probes.pop(nonce).client] -= 1
+        indirect = self._indirect_probes.pop(nonce)
+        self._indirect_counts[indirect.client] -= 1

@@ -17,7 +17,7 @@ from flip.durations import Durations, backoff
 from flip.log import Logger
 from flip.membership.repeat import repeating
 
-WORST = 3
+WORST = 3  # the highest score
 LATE = 0.1  # seconds of timer lag above which this node counts as slow
 CALM = 2.0  # seconds without lag before successful probes lower the score again
 LONGEST_CALM = 16.0  # seconds; the upper limit of that period, which doubles on repeated lag
@@ -36,8 +36,8 @@ class Health:
     def __init__(self, seconds: Callable[[], float]) -> None:
         self.score = 0
         self._seconds = seconds
-        self._late = float("-inf")
-        self._calm = CALM
+        self._lagged_at = float("-inf")
+        self._calm = CALM  # seconds without lag after which this node keeps up again
 
     @property
     def multiplier(self) -> int:
@@ -47,7 +47,7 @@ class Health:
     @property
     def keeps_up(self) -> bool:
         """True if the event loop has not lagged recently."""
-        return self._seconds() - self._late >= self._calm
+        return self._seconds() - self._lagged_at >= self._calm
 
     @property
     def backoff(self) -> float:
@@ -67,11 +67,11 @@ class Health:
     def late(self, stall: float) -> None:
         """Record that the event loop was stalled for up to `stall` seconds."""
         now = self._seconds()
-        if now - self._late < 2 * self._calm:
-            self._calm = backoff(1, self._calm, LONGEST_CALM)
+        if now - self._lagged_at < 2 * self._calm:
+            self._calm = backoff(1, self._calm, LONGEST_CALM)  # doubles it
         else:
             self._calm = CALM
-        self._late = now
+        self._lagged_at = now
         self.worsen(f"event loop stalled for {stall:.1f} s")
 
     def improve(self) -> None:
@@ -98,7 +98,8 @@ class LagMonitor:
         self._clock = clock
         self._period = period
         self._late = late
-        self._last = self._due = 0.0
+        self._last = 0.0  # the time of the previous tick or `check`
+        self._due = 0.0  # the time at which the next tick should run
         self._loop = repeating(clock, self._tick, "the event loop lag monitor")
 
     def switch(self, period: float) -> None:

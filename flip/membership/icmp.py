@@ -44,8 +44,10 @@ class EchoReply(NamedTuple):
 def request(kind: Kind, identifier: int, sequence: int, nonce: int) -> bytes:
     """Build an echo request."""
     fields = identifier, sequence % SEQUENCES, TAG, nonce
-    blank = _HEADER.pack(kind.request, 0, 0, *fields)
-    return _HEADER.pack(kind.request, 0, checksum(blank), *fields) if kind.summed else blank
+    without_checksum = _HEADER.pack(kind.request, 0, 0, *fields)
+    if not kind.summed:
+        return without_checksum
+    return _HEADER.pack(kind.request, 0, checksum(without_checksum), *fields)
 
 
 def read_reply(kind: Kind, packet: bytes) -> EchoReply | None:
@@ -60,9 +62,9 @@ def read_reply(kind: Kind, packet: bytes) -> EchoReply | None:
 
 def without_ip_header(packet: bytes) -> bytes:
     """Strip the IPv4 header from a packet read from a raw socket; return b"" if it is invalid."""
-    if len(packet) < _IPV4_HEADER or packet[0] >> 4 != 4:
+    if len(packet) < _IPV4_HEADER or packet[0] >> 4 != 4:  # the IP version
         return b""
-    length = (packet[0] & 0x0F) * 4
+    length = (packet[0] & 0x0F) * 4  # the header's length is given in words
     return packet[length:] if length >= _IPV4_HEADER else b""
 
 

@@ -67,9 +67,10 @@ async def inquire(
     except SyncFailed:
         if not protocol.rejected:
             return None
-        asked = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
-        revoked = await gatherResults([*map(Deferred.fromCoroutine, asked)], consumeErrors=True)
-        return None if any(revoked) else Reaction.REJECTS
+        checks = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
+        started = [Deferred.fromCoroutine(check) for check in checks]
+        has_revoked_key = await gatherResults(started, consumeErrors=True)
+        return None if any(has_revoked_key) else Reaction.REJECTS
     except UnknownSender:
         return Reaction.REPLACED
     except WireError:
@@ -123,7 +124,8 @@ class _Inquiry(SyncProtocol):
     def __init__(self, clock: IReactorTime, seal: Seal, pause: float) -> None:
         super().__init__(clock, seal)
         self._pause = pause
-        self._complete = self._replied = False
+        self._complete = False  # the last byte was sent
+        self._replied = False
 
     @property
     def rejected(self) -> bool:

@@ -1,4 +1,9 @@
-"""Per-member data: the known record, claims and votes, the derived state, and record ordering."""
+"""Per-member data: the known record, claims and votes, the derived state, and record ordering.
+
+Each member writes its own *record*, which has its *incarnation*: a counter that it raises to void
+the *failure votes* of the nodes that cannot reach it. Its *claims* say which data points it holds.
+`Roster` keeps one `Member` for each server.
+"""
 
 from __future__ import annotations
 
@@ -14,11 +19,10 @@ from flip.config.quorum import votes_needed
 from flip.wire.claims import Phase
 from flip.wire.messages import Record, Update, encode
 
-Claims = Mapping[str, Mapping[str, Phase]]
-
+Claims = Mapping[str, Mapping[str, Phase]]  # by system, then data point
 NO_CLAIMS: Claims = {}
 
-OUTSIDERS = frozenset((WITNESS, OPERATOR))
+OUTSIDERS = frozenset((WITNESS, OPERATOR))  # they can vote without being members
 PREVIOUS_RUN = "/restart"  # the source of the updates that a node remembers across a restart
 
 
@@ -40,11 +44,16 @@ class State(enum.Enum):
 class Member:
     """This node's view of one member.
 
-    `witnessed` is the highest incarnation seen in a packet from the member itself; it voids older
-    votes even before the matching record arrives. `claims` is None while the member must be assumed
-    to hold anything: the record of its incarnation or that record's claims are unknown, or cannot
-    be decoded yet. `missing` has the digests of the data lists needed to decode them.
-    `features` has the bits of all records of its present run, because older nodes relay none.
+    :ivar body: the encoded claims that belong to `record`, or None if they are unknown.
+    :ivar claims: None while the member must be assumed to hold anything: the record of its
+        incarnation or that record's claims are unknown, or cannot be decoded yet.
+    :ivar missing: the digests of the data lists that are needed to decode the claims.
+    :ivar witnessed: the highest incarnation seen in a packet from the member itself; it voids older
+        votes even before the matching record arrives.
+    :ivar accused: the incarnation against which `voters` have voted.
+    :ivar fingerprint: this member's contribution to the roster's digest.
+    :ivar update: the record, the body and the votes, as they are gossiped.
+    :ivar features: the bits of all records of its present run, because older nodes relay none.
     """
 
     id: str
@@ -85,7 +94,8 @@ class Member:
     @property
     def has_malformed_claims(self) -> bool:
         """True if the claims that belong to the record are malformed."""
-        return not (self.body is None or self.claims is not None or self.missing or self.outdated)
+        is_undecoded = self.body is not None and self.claims is None
+        return is_undecoded and not self.missing and not self.outdated
 
     @property
     def votes(self) -> frozenset[str]:
@@ -100,7 +110,7 @@ def counted(votes: frozenset[str], servers: int, quorum: int) -> frozenset[str]:
 
     Older nodes cast it in clusters of any size, and it is relayed so that all digests agree.
     """
-    if WITNESS in votes and votes_needed(servers, quorum, witnessed=True) == quorum:
+    if WITNESS in votes and votes_needed(servers, quorum, witnessed=True) == quorum:  # no tie
         return votes - {WITNESS}
     return votes
 
@@ -119,7 +129,11 @@ _PSEUDO_VOTER_NAMES = {WITNESS: "the witness", OPERATOR: "an operator"}
 
 
 class Change(msgspec.Struct, frozen=True):
-    """A member's state before and after a merge that changed it."""
+    """A member's state before and after a merge that changed it.
+
+    :ivar new_votes: those of `votes` that the merge added.
+    :ivar source: the node from which the update came, or `PREVIOUS_RUN`.
+    """
 
     member: str
     state_before: State

@@ -61,9 +61,9 @@ class OwnRecord:
         self._raised = raised
         self._duplicate_found = duplicate_found
         self._superseded: set[int] = set()  # boot IDs of the runs that this node has leapt above
-        self._duplicates: set[int] = set()
+        self._duplicates: set[int] = set()  # boot IDs of the live processes with this ID
         self._must_exit = False
-        self._exhausted = False
+        self._exhausted = False  # an incarnation too high to refute has been logged
         self._raised(record.incarnation, frozenset())
         self._declare(frozenset())
         roster.subscribe(self._changed)
@@ -84,7 +84,10 @@ class OwnRecord:
         files: bytes | None = None,
         comparisons: bytes | None = None,
     ) -> None:
-        """Update the given fields and publish the record, unless nothing changed."""
+        """Update the given fields and publish the record, unless nothing changed.
+
+        :param concerns: the members that should receive the new record first.
+        """
         given = {
             "status": status,
             "ineligible": ineligible,
@@ -125,6 +128,7 @@ class OwnRecord:
         return claims_hash(self._body)
 
     def _has_room(self, body: bytes) -> bool:
+        """Return whether the next record would fit a datagram with these encoded claims."""
         record = msgspec.structs.replace(
             self.record, version=self.record.version + 1, claims_hash=claims_hash(body)
         )
@@ -141,6 +145,7 @@ class OwnRecord:
         self._published(concerns)
 
     def _changed(self, change: Change) -> None:
+        """Refute votes and foreign records, and re-encode the claims if peers' versions ask it."""
         if self.record.status == Status.LEFT:
             return
         if change.member != self._roster.me:
@@ -149,12 +154,14 @@ class OwnRecord:
             return
         me = self._roster[self._roster.me]
         record = me.record
+        # A record that wins against this process's own was written by a different process.
         foreign = record if record is not None and supersedes(record, self.record) else None
         if foreign is not None and foreign.boot in self._superseded | {self.record.boot}:
             self._note_duplicate(foreign)
         seen = max(me.incarnation, me.accused)
         overtaken = seen > self.record.incarnation or foreign is not None
-        if (overtaken or me.voters) and not self._must_exit:
+        must_refute = overtaken or bool(me.voters)
+        if must_refute and not self._must_exit:
             self._raise_above(seen, me.voters, foreign)
 
     def _note_duplicate(self, foreign: Record) -> None:
@@ -165,6 +172,7 @@ class OwnRecord:
         self._duplicate_found(self._must_exit)
 
     def _raise_above(self, seen: int, voters: frozenset[str], foreign: Record | None) -> None:
+        """Publish an incarnation above `seen`, by `LEAP` if `foreign` is from an unknown run."""
         leaps = foreign is not None and foreign.boot not in self._superseded
         incarnation = min(seen + (LEAP if leaps else 1), INCARNATIONS - 1)
         if incarnation <= seen:
@@ -175,12 +183,12 @@ class OwnRecord:
         self.record = msgspec.structs.replace(
             self.record, incarnation=incarnation, version=self.record.version + 1
         )
+        if voters:
+            reason = f"refuting failure votes from {', '.join(voter_names(voters))}"
+        else:
+            reason = "saw a conflicting record of this node"
         _log.info(
-            "raised incarnation to {incarnation}: {reason}",
-            incarnation=incarnation,
-            reason=f"refuting failure votes from {', '.join(voter_names(voters))}"
-            if voters
-            else "saw a conflicting record of this node",
+            "raised incarnation to {incarnation}: {reason}", incarnation=incarnation, reason=reason
         )
         self._raised(incarnation, voters)
         self._declare(voters - OUTSIDERS)

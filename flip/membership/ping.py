@@ -62,15 +62,15 @@ def open_ping_socket(family: int) -> PingSocket:
     protocol = socket.IPPROTO_ICMPV6 if family == socket.AF_INET6 else socket.IPPROTO_ICMP
     for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
         try:
-            opened = socket.socket(family, kind, protocol)
+            sock = socket.socket(family, kind, protocol)
         except OSError as error:
             if error.errno not in _NOT_PERMITTED + _NOT_KNOWN:
                 raise
             continue
-        opened.setblocking(False)
-        mark(opened)
-        _report_errors(opened)
-        return PingSocket(opened, raw=kind == socket.SOCK_RAW)
+        sock.setblocking(False)
+        mark(sock)
+        _report_errors(sock)
+        return PingSocket(sock, raw=kind == socket.SOCK_RAW)
     raise CannotPing(
         "flip needs CAP_NET_RAW (systemd: AmbientCapabilities=CAP_NET_RAW), or one of its groups"
         f" ({_groups()}) in {GROUPS}: sysctl -w {GROUPS}='0 2147483647'."
@@ -94,32 +94,32 @@ def reported(opened: socket.socket) -> list[tuple[str, str]]:
 
     Until the queue is drained, the kernel keeps waking this process.
     """
-    found: list[tuple[str, str]] = []
+    errors: list[tuple[str, str]] = []
     while True:
         try:
             _, controls, _, address = opened.recvmsg(1024, 512, MSG_ERRQUEUE)
         except OSError:  # the queue is empty, or this platform has none
-            return found
+            return errors
         for level, kind, data in controls:
             if (level, kind) in _ERRORS and len(data) >= _EXTENDED_ERROR.size:
                 number = _EXTENDED_ERROR.unpack_from(data)[0]
-                found.append((asked(address), os.strerror(number)))
+                errors.append((asked(address), os.strerror(number)))
 
 
 def asked(address: tuple[Any, ...]) -> str:
     """Return a socket address in configuration syntax, with the zone if it is link-local."""
     host: str = address[0]
-    scope = address[3] if len(address) == 4 else 0
+    scope = address[3] if len(address) == 4 else 0  # only IPv6 has a scope ID
     return f"{host}%{socket.if_indextoname(scope)}" if scope and "%" not in host else host
 
 
-def _report_errors(opened: socket.socket) -> None:
+def _report_errors(sock: socket.socket) -> None:
     """Enable the ICMP error queue, because "no route to host" says more than a timeout."""
     try:
-        if opened.family == socket.AF_INET6:
-            opened.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVERR, 1)
+        if sock.family == socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVERR, 1)
         else:
-            opened.setsockopt(socket.IPPROTO_IP, IP_RECVERR, 1)
+            sock.setsockopt(socket.IPPROTO_IP, IP_RECVERR, 1)
     except OSError:
         pass  # not Linux: errors appear as timeouts
 
@@ -146,7 +146,7 @@ class Pinger:
         self._opening = opening
         self._answered: Answered | None = None
         self._readers: dict[int, _IcmpReader] = {}
-        self._asking: set[str] = set()
+        self._pinged_addresses: set[str] = set()
         self._errors: dict[str, str] = {}  # last error per address, cleared by a reply
 
     def start(self, answered: Answered) -> None:
@@ -157,17 +157,18 @@ class Pinger:
         """Send one echo request; a send error is reported through `trouble`."""
         if self._answered is None:
             return
-        self._asking.add(address)
+        self._pinged_addresses.add(address)
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
             reader = self._readers.get(family)
             if reader is None:
-                reader = self._readers[family] = self._open(family)
+                reader = self._open(family)
+                self._readers[family] = reader
             reader.send(address, nonce)
         except CannotPing as error:
-            self._note(address, str(error))
+            self._record_error(address, str(error))
         except OSError as error:
-            self._note(address, error.strerror or str(error))
+            self._record_error(address, error.strerror or str(error))
 
     def stop(self) -> None:
         """Close the sockets and stop sending."""
@@ -180,7 +181,9 @@ class Pinger:
     @property
     def trouble(self) -> str | None:
         """The last known error of each failing address, or None if there is none."""
-        return "; ".join(f"{address}: {text}" for address, text in self._errors.items()) or None
+        if not self._errors:
+            return None
+        return "; ".join(f"{address}: {text}" for address, text in self._errors.items())
 
     def _open(self, family: int) -> _IcmpReader:
         reader = _IcmpReader(self._reactor, self._rng, family, self._opening(family), self)
@@ -198,10 +201,12 @@ class Pinger:
 
         Reports can be forged, so they are only diagnostic. Reachability depends on replies alone.
         """
-        if address in self._asking:  # a raw socket also receives errors for other processes
-            self._note(address, text)
+        if (
+            address in self._pinged_addresses
+        ):  # a raw socket also receives errors for other processes
+            self._record_error(address, text)
 
-    def _note(self, address: str, text: str) -> None:
+    def _record_error(self, address: str, text: str) -> None:
         if self._errors.get(address) != text:
             self._errors[address] = text
             _log.warn("cannot ping {address}: {text}", address=address, text=text)

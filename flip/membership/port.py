@@ -53,8 +53,9 @@ class GossipPort(Port):
     def __init__(self, port: int, protocol: DatagramProtocol, *options: Any) -> None:
         super().__init__(port, protocol, *options)
         self._seconds = self.reactor.seconds  # type: ignore[attr-defined]
-        self._waiting: deque[tuple[float, tuple[bytes, Any]]] = deque()  # with the time of reading
-        self._backlog_since = math.inf
+        # Oldest first: the time of reading, and the datagram with its source address.
+        self._waiting: deque[tuple[float, tuple[bytes, Any]]] = deque()
+        self._backlog_since = math.inf  # the start of the present backlog; infinite without one
         self._timers = Timers(self.reactor)  # type: ignore[arg-type]
 
     def startListening(self) -> None:
@@ -75,7 +76,8 @@ class GossipPort(Port):
     def _read(self) -> None:
         waiting = self._waiting
         protocol = self.protocol
-        began = now = self._seconds()
+        now = self._seconds()
+        began = now
         congested = now - self._backlog_since > CONGESTED
         # A datagram's time in the socket is unknown, so a lasting backlog must not stay there.
         self._receive(BURST if congested else BURST - len(waiting), now)
@@ -90,9 +92,11 @@ class GossipPort(Port):
                     protocol.passed_over()
                 now = self._seconds()
         finally:
-            self._backlog_since = min(self._backlog_since, began) if waiting else math.inf
             if waiting:
+                self._backlog_since = min(self._backlog_since, began)
                 self._timers.ensure(0, self.doRead)
+            else:
+                self._backlog_since = math.inf
 
     def _receive(self, count: int, now: float) -> None:
         """Move up to `count` datagrams from the socket to the queue, which keeps the newest."""

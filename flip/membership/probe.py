@@ -21,7 +21,7 @@ _log = Logger()
 
 TRIES = 6
 DIRECT_ONLY = 2  # tries before indirect probes start: a third of the timeout
-PROMPT = 60  # a packet is not overdue before this fraction of the timeout has passed
+PROMPT = 60  # a packet is not overdue before the timeout divided by this has passed
 ENOUGH = 5  # minimum tries for a timeout to count as a miss; fewer cause false positives
 
 
@@ -42,6 +42,10 @@ class Probe:
     :param overdue: seconds after which an ack is overdue; the probe then makes an extra try.
     :param alert: whether that try includes indirect probes, which alert the helpers.
     :param once: send a single ping, because a miss cannot lead to a vote.
+    :param accused: the target's incarnation when the probe began, which a failure vote would
+        accuse.
+    :ivar helped: the helpers that have responded, with an ack or a nack.
+    :ivar nonces: those of the pings and requests that were sent for this probe.
     """
 
     def __init__(
@@ -71,9 +75,9 @@ class Probe:
         self._nudged = False
         self._verdict: Deferred[Verdict] = Deferred()
         self.began = clock.seconds()
-        self._ends = self.began + duration
-        self._pause = duration / TRIES
-        self._slot = 0  # the multiple of `_pause` for which the timer is set
+        self._deadline = self.began + duration
+        self._try_interval = duration / TRIES
+        self._slot = 0  # the multiple of `_try_interval` for which the timer is set
         self._faulty = False  # a try raised an exception
         self._overdue = overdue
         self._alert = alert
@@ -84,7 +88,7 @@ class Probe:
     @property
     def midway(self) -> float:
         """The time halfway between the probe's start and its deadline."""
-        return (self.began + self._ends) / 2
+        return (self.began + self._deadline) / 2
 
     @property
     def exhausted(self) -> bool:
@@ -94,8 +98,8 @@ class Probe:
     def start(self) -> Deferred[Verdict]:
         """Send the first ping; return a Deferred that fires with the verdict and never fails."""
         if self.once:
-            self._slot = TRIES
-        if self._overdue < self._pause:
+            self._slot = TRIES  # skip all retries
+        if self._overdue < self._try_interval:
             self._timer = self._clock.callLater(self._overdue, self._extra_try)
         else:
             self._schedule()
@@ -123,14 +127,15 @@ class Probe:
     def _schedule(self) -> None:
         """Set the timer to the next try or the deadline; tries missed in a stall are skipped."""
         now = self._clock.seconds()
-        self._slot = max(self._slot, int((now - self.began) / self._pause)) + 1
+        self._slot = max(self._slot, int((now - self.began) / self._try_interval)) + 1
         if self._slot < TRIES:
-            due = self.began + self._slot * self._pause
+            due = self.began + self._slot * self._try_interval
             self._timer = self._clock.callLater(max(0.0, due - now), self._retry)
         else:
-            self._timer = self._clock.callLater(max(0.0, self._ends - now), self._expire)
+            self._timer = self._clock.callLater(max(0.0, self._deadline - now), self._expire)
 
     def _attempt(self, send: Callable[[], None]) -> None:
+        """Call `send`; an exception is logged, and keeps this probe from counting as a miss."""
         try:
             send()
         except Exception:  # noqa: BLE001
@@ -139,7 +144,7 @@ class Probe:
 
     def _retry(self) -> None:
         self._schedule()
-        if not self._faulty and self._clock.seconds() < self._ends:
+        if not self._faulty and self._clock.seconds() < self._deadline:
             self._attempt(self._try)
 
     def _extra_try(self) -> None:
@@ -161,8 +166,9 @@ class Probe:
         # A local stall that overran the deadline or skipped tries says nothing about the target.
         # Acks may be waiting in the socket, which the reactor reads before the next zero-delay
         # call.
-        late = self._clock.seconds() - self._ends > LATE
-        valid = not self._faulty and (self.once or (self.tries >= ENOUGH and not late))
+        late = self._clock.seconds() - self._deadline > LATE
+        ran_on_time = self.tries >= ENOUGH and not late
+        valid = not self._faulty and (self.once or ran_on_time)
         verdict = Verdict.MISSED if valid else Verdict.UNJUDGED
         self._timer = self._clock.callLater(0, self._end, verdict)
 

@@ -4,6 +4,10 @@ A node has quorum (`has_quorum`, R1) when enough members respond to show that it
 is isolated. It is ready (`ready`) once it has also synchronized with a quorum and every member
 has had one full probe to respond. The wait keeps the first two nodes that reconnect after a total
 partition from voting down a healthy third.
+
+Evidence counts only if it is from the current *epoch*, which begins at startup, after a long stall,
+and when quorum is lost. A reply is dated by the time at which its request was sent. See
+docs/internals/failure-detection.md.
 """
 
 from __future__ import annotations
@@ -22,6 +26,7 @@ GROWTH = 1.5  # the largest factor by which one ack raises the estimated round-t
 OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
 STARTUP_GAP = 4  # timeouts without a new member, after which no more are expected to start
 
+# Returns whether a witness has replied to a ping sent since the given time.
 Reached = Callable[[float], bool]
 
 
@@ -43,9 +48,9 @@ def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
     """
     servers = len(config.servers)
     witness = None if config.witness is None else witnessed
-    reported_incarnation = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
+    nodes_to_hear = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
     return voters >= max(
-        reported_incarnation, votes_needed(servers, config.quorum, witnessed=bool(witness))
+        nodes_to_hear, votes_needed(servers, config.quorum, witnessed=bool(witness))
     )
 
 
@@ -87,52 +92,63 @@ class QuorumTracker:
         self.has_quorum = False
         self.ready = False
         self.quorum_since = self.epoch
-        self.reachable: dict[str, bool] = {}
+        self.reachable: dict[str, bool] = {}  # the latest result; no entry if there is none
         self.known_down: frozenset[str] = frozenset()
         # These three hold the send time of the newest request that was answered.
         self.last_direct_ack: dict[str, float] = {}  # direct ack to a ping
         self.last_direct_reply: dict[str, float] = {}  # any direct reply
         self.last_any_ack: dict[str, float] = {}  # direct or indirect
         self.silent_since: dict[str, float] = {}  # the first of consecutive missed probes
-        self._reached: list[Callable[[str], None]] = []
-        self._missed: dict[str, float] = {}  # time of the first failed probe begun with quorum
-        self._synced: dict[str, float] = {}
-        self._discovered = -math.inf  # when a member was last seen for the first time
+        self._reached_observers: list[Callable[[str], None]] = []
+        self._missed_at: dict[str, float] = {}  # the first failed probe begun with quorum
+        self._synced_at: dict[str, float] = {}
+        self._discovered_at = -math.inf  # when a member was last seen for the first time
         roster.subscribe(self._changed)
 
     def _changed(self, change: Change) -> None:
-        if change.record and not change.record_before and change.member != self._roster.me:
-            self._discovered = self._seconds()
+        is_first_record = change.record is not None and change.record_before is None
+        if is_first_record and change.member != self._roster.me:
+            self._discovered_at = self._seconds()
 
     @property
     def starting(self) -> bool:
         """True if this node of a large cluster is not ready, and is still discovering members."""
         recently = self._seconds() - STARTUP_GAP * self._grace
-        return not self.ready and self._discovered > recently and len(self._roster.others) > SMALL
+        return (
+            not self.ready and self._discovered_at > recently and len(self._roster.others) > SMALL
+        )
 
     def switch(self, grace: float, witness: Reached | None) -> None:
         """Apply a new configuration, after the roster has."""
         self._grace = grace
         self._witness = witness
         times = self.last_direct_ack, self.last_direct_reply, self.last_any_ack, self.silent_since
-        for known in (*times, self.reachable, self._missed, self._synced, self.round_trip):
-            for id in known.keys() - {member.id for member in self._roster}:
-                del known[id]
+        for by_member in (
+            *times,
+            self.reachable,
+            self._missed_at,
+            self._synced_at,
+            self.round_trip,
+        ):
+            for id in by_member.keys() - {member.id for member in self._roster}:
+                del by_member[id]
 
     def begin_epoch(self) -> None:
         """Treat all evidence as stale, after startup or a long stall."""
         self.epoch = self._seconds()
-        self.has_quorum = self.ready = False
+        self.has_quorum = False
+        self.ready = False
 
     def on_reached(self, observer: Callable[[str], None]) -> None:
         """Call `observer` with each member that becomes reachable."""
-        self._reached.append(observer)
+        self._reached_observers.append(observer)
 
     def acked(self, member: str, sent: float) -> None:
         """Record a direct ack from `member` to a ping sent at `sent`."""
         seconds = self._seconds() - sent
         self.round_trips.add(seconds)
-        self.round_trip[member] = min(seconds, GROWTH * (self.round_trip.get(member) or seconds))
+        previous = self.round_trip.get(member) or seconds
+        self.round_trip[member] = min(seconds, GROWTH * previous)
         self.responded(member, sent)
 
     def responded(self, member: str, sent: float) -> None:
@@ -146,11 +162,11 @@ class QuorumTracker:
         """Record a direct or indirect ack from `member` to a ping sent at `sent`."""
         if sent >= self.last_any_ack.get(member, sent):
             self.last_any_ack[member] = sent
-        self._missed.pop(member, None)
+        self._missed_at.pop(member, None)
         if self.reachable.get(member) is not True:
             self.reachable[member] = True
             self.silent_since.pop(member, None)
-            call_each(self._reached, member)
+            call_each(self._reached_observers, member)
 
     def replied(self, member: str, sent: float) -> None:
         """Record a direct reply (ack or nack) from `member` to a request sent at `sent`."""
@@ -162,21 +178,21 @@ class QuorumTracker:
         self.reachable[member] = False
         self.silent_since.setdefault(member, self._seconds())
         if self.has_quorum and began >= self.quorum_since:
-            self._missed.setdefault(member, self._seconds())
+            self._missed_at.setdefault(member, self._seconds())
 
     def member_left(self, member: str) -> None:
         """Forget the reachability of a member that left."""
         self.reachable.pop(member, None)
         self.silent_since.pop(member, None)
-        self._missed.pop(member, None)
+        self._missed_at.pop(member, None)
 
     def synced(self, member: str) -> None:
         """Record that this node and `member` have just had the same state."""
-        self._synced[member] = self._seconds()
+        self._synced_at[member] = self._seconds()
 
     def in_sync(self, member: str) -> bool:
         """Return whether this node has synchronized with `member` in this epoch."""
-        return self._synced.get(member, -1.0) >= self.epoch
+        return self._synced_at.get(member, -1.0) >= self.epoch
 
     def to_sync(self) -> list[str]:
         """Return the peers that could complete the initial sync, while more of them are needed."""
@@ -202,8 +218,8 @@ class QuorumTracker:
     def _out_of_reach(self) -> set[str]:
         # A member that an operator confirmed down cannot be active in another partition. This node
         # always reaches itself, even after announcing that it left.
-        known = self._roster.confirmed | {self._roster.me}
-        return (self.silent_since.keys() | self._roster.left) - known
+        never_counted = self._roster.confirmed | {self._roster.me}
+        return (self.silent_since.keys() | self._roster.left) - never_counted
 
     def unacknowledged(self) -> list[str]:
         """Return the peers that have not acknowledged a ping in this epoch and have not left."""
@@ -218,15 +234,14 @@ class QuorumTracker:
     def judge(self) -> bool:
         """Re-evaluate the evidence; return whether `has_quorum` or `ready` changed."""
         if self.ready and self._witness is None and not (self.silent_since or self._roster.left):
-            return False
+            return False  # only an unreachable peer or a witness can take the quorum away
         before = self.has_quorum, self.ready
         needed = self.needed(witnessed=self.witnessed(self.epoch))
-        has_quorum = self._reaches_quorum(needed) and len(self._out_of_reach) <= (
-            len(self._roster) - needed
-        )
+        most_missing = len(self._roster) - needed
+        has_quorum = self._reaches_quorum(needed) and len(self._out_of_reach) <= most_missing
         if has_quorum and not self.has_quorum:
             self.quorum_since = self._seconds()
-            self._missed.clear()
+            self._missed_at.clear()
         elif self.has_quorum and not has_quorum:
             self.epoch = self._seconds()
             self.ready = False
@@ -259,6 +274,7 @@ class QuorumTracker:
         return self._witness is not None and self._witness(since)
 
     def _reaches_quorum(self, needed: int) -> bool:
+        """Return whether this node has quorum already, or enough peers acked in this epoch."""
         if self.has_quorum:
             return True
         confirmed = self._roster.confirmed
@@ -266,20 +282,21 @@ class QuorumTracker:
         return len(fresh) >= needed - 1
 
     def _has_synced(self, needed: int) -> bool:
-        synced = {id for id, at in self._synced.items() if at >= self.epoch}
+        synced = {id for id, at in self._synced_at.items() if at >= self.epoch}
         return len(synced | self._roster.confirmed) >= needed - 1
 
     def _is_ready(self, needed: int) -> bool:
         return all(map(self._wait_is_over, self._unacknowledged())) and self._has_synced(needed)
 
     def _wait_is_over(self, id: str) -> bool:
+        """Return whether this node may become ready although a peer has not answered."""
         if id in self._roster.confirmed:
             return True
         if id in self.known_down and self._witness is None and not self._roster.present(id):
             return True  # the sync with a quorum would show its return
-        missed = self._missed.get(id)
-        if missed is None:
+        missed_at = self._missed_at.get(id)
+        if missed_at is None:
             return False
         if self._roster.state(id) is State.DOWN:
             return True
-        return self._seconds() - missed >= self._grace and not self.starting
+        return self._seconds() - missed_at >= self._grace and not self.starting

@@ -1,11 +1,16 @@
 """The peers that answer no ping although their daemon is running (R1, refusal).
 
-A witness breaks a tie against a silent peer. A peer that refuses this node is not silent: it keeps
-serving, so a starting node that outvoted it would serve everything a second time. A node that has
-been ready keeps its witness, or starting a misconfigured peer would take away its quorum.
+Such a peer *refuses* this node. An *inquiry* over TCP tells it from a dead one
+(`flip.membership.inquiry`).
 
-Two starting nodes that answer each other would both wait forever, so one of them yields. It says so
-only while the other's answers keep it from its witness, and they continue when the other serves.
+A *witness* is an outside host that breaks a tie against a silent peer. A peer that refuses this
+node is not silent: it keeps serving, so a starting node that outvoted it would serve everything a
+second time. A node that has been ready keeps its witness, or starting a misconfigured peer would
+take away its quorum.
+
+Two starting nodes that answer each other's inquiries would both wait forever, so one of them
+*yields*: it tells the other to use the witness. It says so only while the other's answers keep it
+from its own witness, and those answers continue when the other serves.
 """
 
 from __future__ import annotations
@@ -82,8 +87,8 @@ class Refusals:
         self._changed = changed
         self._witness_reached = reached
         self._reactions: dict[str, Reaction] = {}
-        self._asked: dict[str, float] = {}  # the start of the latest inquiry
-        self._known: dict[str, float] = {}  # the start of the latest one that has ended
+        self._asked: dict[str, float] = {}  # by peer: the start of the latest inquiry
+        self._concluded: dict[str, float] = {}  # the start of the latest one that has ended
         self._pending: list[Deferred[Reaction | None]] = []
         self._running = False
         self._loop = repeating(reactor, self._round, "the inquiry about silent peers")
@@ -98,7 +103,9 @@ class Refusals:
     def alarm(self) -> Alarm | None:
         """The alarm about the first peer that refuses this node, if there is one."""
         for peer, reaction in self._reactions.items():
-            message, action = (one.format(peer=peer, me=self._config.id) for one in TEXTS[reaction])
+            message, action = (
+                text.format(peer=peer, me=self._config.id) for text in TEXTS[reaction]
+            )
             if self.starting and self._config.witness_counts:
                 message += ". This node acquires no resources while that lasts"
             return Alarm(AlarmCode.NODE_REJECTED, message, action=action)
@@ -109,12 +116,13 @@ class Refusals:
         if len(self._roster) != 2 or not self.blocks_witness:
             return False
         answers = self._reactions.get(peer) is Reaction.ANSWERS
+        # The greater ID yields, and so does a node that cannot reach its witness anyway.
         return answers and (peer < self._config.id or not self._has_witness)
 
     def start(self) -> None:
         """Start inquiring."""
         self._running = True
-        self._watch()
+        self._start_rounds()
 
     def stop(self) -> None:
         """Abort all inquiries."""
@@ -126,11 +134,11 @@ class Refusals:
     def switch(self, config: Config) -> None:
         """Apply a new configuration; refusals by the remaining peers are checked again."""
         self._config = config
-        for known in (self._reactions, self._asked, self._known):
-            for peer in known.keys() - config.servers.keys():
-                del known[peer]
+        for by_peer in (self._reactions, self._asked, self._concluded):
+            for peer in by_peer.keys() - config.servers.keys():
+                del by_peer[peer]
         self._loop.stop()
-        self._watch()
+        self._start_rounds()
 
     def ready(self) -> None:
         """Record that this node is ready; a node with only a join file has not started yet."""
@@ -155,7 +163,7 @@ class Refusals:
     def _may_need_witness(self) -> bool:
         return self.starting and self._config.witness_counts and not self._config.joining
 
-    def _watch(self) -> None:
+    def _start_rounds(self) -> None:
         if self._running and not self._loop.running and (self._may_need_witness or self._reactions):
             self._loop.start(self._timeout / TRIES, now=False)
 
@@ -164,7 +172,8 @@ class Refusals:
         if not self._may_need_witness or self._roster.confirmed:
             return []
         silent = [id for id in self._roster.others if not self._quorum_tracker.reachable.get(id)]
-        return silent if 2 * len(silent) == len(self._roster) else []
+        is_tie = 2 * len(silent) == len(self._roster)
+        return silent if is_tie else []
 
     def _matters(self, peer: str) -> bool:
         """Return whether a refusal by `peer` would explain why this node is not in a cluster."""
@@ -176,6 +185,7 @@ class Refusals:
         return not reachable.get(peer) and (alone or peer in self._opponents())
 
     def _round(self) -> None:
+        """Inquire about each opponent, check known refusals again, and drop the irrelevant ones."""
         overdue = self._reactor.seconds() - self._timeout
         for peer in dict.fromkeys((*self._opponents(), *self._reactions)):
             if not self._matters(peer):
@@ -188,7 +198,8 @@ class Refusals:
     def _ask(self, peer: str) -> None:
         server = self._config.servers[peer]
         timeout = self._timeout
-        began = self._asked[peer] = self._reactor.seconds()
+        began = self._reactor.seconds()
+        self._asked[peer] = began
         address = server.ip, server.port
         inquiry = Deferred.fromCoroutine(
             inquire(self._reactor, self._seal, peer, address, timeout / TRIES, self.removed)
@@ -198,7 +209,7 @@ class Refusals:
 
         def ended(result: Reaction | Failure | None) -> None:
             self._pending.remove(inquiry)
-            if limit.active():
+            if limit.active():  # so a failure is not just the timeout
                 limit.cancel()
                 if isinstance(result, Failure) and self._running:
                     result.raiseException()
@@ -207,9 +218,11 @@ class Refusals:
         inquiry.addBoth(ended).addErrback(partial(_log.failure, "cannot inquire about a peer"))
 
     def _ended(self, peer: str, began: float, reaction: Reaction | None) -> None:
-        if not self._running or not self._matters(peer) or began < self._known.get(peer, began):
+        if not self._running or not self._matters(peer):
             return
-        self._known[peer] = began
+        if began < self._concluded.get(peer, began):
+            return  # a later inquiry has already ended
+        self._concluded[peer] = began
         if reaction is Reaction.YIELDS:
             reaction = None if self._has_witness else Reaction.ANSWERS
         # Outside a tie, an answer is normal: an invited node gets one before it is a member.
@@ -220,6 +233,7 @@ class Refusals:
         self._reactions.pop(peer, None)
 
     def _record(self, peer: str, reaction: Reaction | None) -> None:
+        """Store a peer's refusal, or None for its end, and report the change."""
         if reaction is self._reactions.get(peer):
             return
         before = self.alarm
@@ -227,7 +241,8 @@ class Refusals:
             del self._reactions[peer]
         else:
             self._reactions[peer] = reaction
-        if (alarm := self.alarm) not in (None, before):
+        alarm = self.alarm
+        if alarm is not None and alarm != before:
             _log.error("{text} [{code}]", text=str(alarm), code=AlarmCode.NODE_REJECTED.value)
-        self._watch()
+        self._start_rounds()
         self._changed()

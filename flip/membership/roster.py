@@ -4,6 +4,10 @@ The merge is a join (commutative, associative, idempotent), so all nodes converg
 are lost, duplicated, delayed or reordered. See "CRDTs: Consistency without concurrency control"
 (Letia, Preguiça, Shapiro, 2009) for the idea and SWIM (Das, Gupta, Motivala, 2002) for
 incarnations. This module uses no clock, randomness or I/O.
+
+A member's *record* is written only by that member. Its *claims* travel beside the record as an
+encoded *body*, which may refer to a *data list* (a system's data points) by its digest. `Member`
+explains the fields, and docs/internals/protocol.md the merge rules.
 """
 
 from __future__ import annotations
@@ -54,6 +58,7 @@ class Roster:
     :ivar left: the IDs of the members that left.
     :ivar confirmed: the IDs of the members that an operator confirmed down.
     :ivar absent: the IDs of the members that are down or left.
+    :ivar digest: a hash of all records and votes, which is equal on nodes that have the same state.
     """
 
     def __init__(
@@ -66,12 +71,13 @@ class Roster:
         self.me = me
         self.quorum = quorum
         self.lists = dict(lists)
-        self._configured = frozenset(lists)
+        self._configured_lists = frozenset(lists)
         self.digest = 0
         self.voted_down_incarnation = 0  # the highest incarnation at which this node was voted down
         self._members: dict[str, Member] = {}
-        self._list(servers)
-        self._former_quorum: dict[str, int] = {}  # incarnation voted down under an earlier quorum
+        self._set_members(servers)
+        # By member: the incarnation that was voted down under an earlier quorum.
+        self._former_quorum: dict[str, int] = {}
         self.left: set[str] = set()
         self.confirmed: set[str] = set()
         self.absent: set[str] = set()
@@ -81,10 +87,10 @@ class Roster:
         self._undelivered: deque[Change] = deque()
         self._delivering = False
 
-    def _list(self, servers: Iterable[str]) -> None:
+    def _set_members(self, servers: Iterable[str]) -> None:
         members = self._members
         self._members = {id: members.get(id) or Member(id, update=Update(id)) for id in servers}
-        self._voters = frozenset(self._members) | OUTSIDERS
+        self._voters = frozenset(self._members) | OUTSIDERS  # those whose votes are accepted
         self.others = tuple(id for id in self._members if id != self.me)
 
     def switch(
@@ -96,15 +102,16 @@ class Roster:
         failed over, and it will refute the votes when it returns. Observers are not notified until
         `switched`, so that they can apply the new configuration first.
         """
-        known = [(member, self._snapshot(member)) for member in self]
-        for member, before in known:
-            if before[0] is State.DOWN:
+        snapshots = [(member, self._snapshot(member)) for member in self]
+        for member, before in snapshots:
+            state_before, *_ = before
+            if state_before is State.DOWN:
                 self._former_quorum[member.id] = member.accused
-        self._list(servers)
+        self._set_members(servers)
         self.quorum = quorum
-        self._configured = frozenset(lists)
+        self._configured_lists = frozenset(lists)
         self.lists.update(lists)
-        for member, before in known:
+        for member, before in snapshots:
             if member.id not in self._members:
                 self._forget(member)
                 continue
@@ -115,7 +122,7 @@ class Roster:
             if member.missing:
                 self._read_claims(member)
             if self._snapshot(member) != before:
-                self._announce(member, before, self.me)
+                self._queue_change(member, before, self.me)
 
     def keep_down(self, id: str, incarnation: int) -> None:
         """Let any votes against an incarnation mark a member down, as they did before a restart."""
@@ -147,8 +154,10 @@ class Roster:
     @property
     def unread(self) -> list[Member]:
         """The members whose record is known but whose claims are not."""
+        if not self._unread:
+            return []
         # Use configuration order, because set order differs from run to run.
-        return [one for one in self if one.id in self._unread] if self._unread else []
+        return [member for member in self if member.id in self._unread]
 
     @property
     def missing_lists(self) -> set[bytes]:
@@ -196,7 +205,7 @@ class Roster:
             # A new incarnation may hold anything until its record arrives.
             member.claims = None
             member.missing = ()
-            self._announce(member, before, sender)
+            self._queue_change(member, before, sender)
             self._deliver()
 
     def accuse(self, suspect: str, incarnation: int, voters: Collection[str]) -> None:
@@ -226,7 +235,7 @@ class Roster:
             return []
         self._forget_unused_lists()
         self.lists.update(wanted)
-        return [one.id for one in self if not wanted.keys().isdisjoint(one.missing)]
+        return [member.id for member in self if not wanted.keys().isdisjoint(member.missing)]
 
     def read_claims(self, ids: Iterable[str]) -> None:
         """Decode the claims that were waiting for a data list, and notify observers."""
@@ -235,12 +244,12 @@ class Roster:
                 before = self._snapshot(member)
                 self._read_claims(member)
                 if member.claims is not None:
-                    self._announce(member, before, member.id)
+                    self._queue_change(member, before, member.id)
         self._deliver()
 
     def _forget_unused_lists(self) -> None:
         # Otherwise a member whose data points keep changing would grow `lists` without bound.
-        used = set(self._configured)
+        used = set(self._configured_lists)
         for member in self:
             if member.body is not None and (member.claims is not None or member.missing):
                 used |= list_digests(member.body)
@@ -249,27 +258,30 @@ class Roster:
     def _merge_one(self, member: Member, update: Update, source: str) -> None:
         previous = member.update
         before = self._snapshot(member)
-        voters = member.voters
-        voted = previous.voters
+        voters_before = member.voters
+        sorted_voters = previous.voters
         record = update.record
         if record is not None and record.member == member.id and supersedes(record, member.record):
             same_run = member.record is not None and member.record.boot == record.boot
             member.record = record
-            member.features = record.features | (member.features if same_run else 0)
+            earlier_features = member.features if same_run else 0
+            member.features = record.features | earlier_features
         self._merge_claims(member, update.claims)
         self._merge_votes(member, update)
-        if member.voters is not voters and member.voters != voters:
-            # A failure in a large cluster brings many votes; sorting is fast on nearly sorted
-            # input.
-            kept = voted if member.voters > voters else ()
-            voted = tuple(sorted((*kept, *member.voters.difference(kept))))
-        known = Update(member.id, member.record, member.body, member.accused, voted)
-        if known != previous:
-            member.update = update if known == update else known
+        if member.voters is not voters_before and member.voters != voters_before:
+            # A failure in a large cluster brings many votes. If voters were only added, start from
+            # the previous order, because sorting is fast on nearly sorted input.
+            kept = sorted_voters if member.voters > voters_before else ()
+            sorted_voters = tuple(sorted((*kept, *member.voters.difference(kept))))
+        merged = Update(member.id, member.record, member.body, member.accused, sorted_voters)
+        if merged != previous:
+            # Keep the received object if it is equal, rather than a copy of it.
+            member.update = update if merged == update else merged
             self._refingerprint(member)
-            self._announce(member, before, source)
+            self._queue_change(member, before, source)
 
     def _merge_claims(self, member: Member, body: bytes | None) -> None:
+        """Keep whichever body has the record's hash: the stored, the received or the empty one."""
         record = member.record
         if record is None:
             return
@@ -284,13 +296,14 @@ class Roster:
         member.missing = ()
 
     def _read_claims(self, member: Member) -> None:
-        before = member.claims
+        """Decode a member's body into `claims`, or list the data lists that are `missing`."""
+        former_claims = member.claims
         member.claims = None
         member.missing = ()
         if member.body is None or member.outdated:
             return
         try:
-            member.claims = decode_claims(member.body, self.lists, before) or NO_CLAIMS
+            member.claims = decode_claims(member.body, self.lists, former_claims) or NO_CLAIMS
         except UnreadableClaims as unreadable:
             member.missing = unreadable.missing
         except MalformedPacket:
@@ -299,9 +312,10 @@ class Roster:
             pass
 
     def _merge_votes(self, member: Member, update: Update) -> None:
+        """Keep only the votes against the highest incarnation, and none that the record refutes."""
         voters = NOBODY
-        known = update.accused == member.accused and member.voters.issuperset(update.voters)
-        if update.voters and not known:
+        is_repetition = update.accused == member.accused and member.voters.issuperset(update.voters)
+        if update.voters and not is_repetition:
             voters = (self._voters & frozenset(update.voters)) - {member.id}
         if member.id == self.me:
             self._note_voted_down(member, update.accused, voters)
@@ -317,8 +331,8 @@ class Roster:
     def _note_voted_down(self, me: Member, accused: int, voters: frozenset[str]) -> None:
         # This node refutes on the first vote that it sees. Votes that arrive later still show that
         # a quorum had marked it down.
-        known = me.voters if accused == me.accused else frozenset()
-        if self._enough(voters | known):
+        earlier_voters = me.voters if accused == me.accused else frozenset()
+        if self._enough(voters | earlier_voters):
             self.voted_down_incarnation = max(self.voted_down_incarnation, accused)
 
     def _refingerprint(self, member: Member) -> None:
@@ -336,14 +350,17 @@ class Roster:
             self.state(member.id), member.record, member.claims, member.accused, member.votes
         )  # fmt: skip
 
-    def _announce(self, member: Member, before: _Before, source: str) -> None:
+    def _queue_change(self, member: Member, before: _Before, source: str) -> None:
+        """Update the sets of IDs after a member has changed, and queue a `Change` for observers."""
         state, record, claims, accused, votes = before
-        now = member.votes
+        votes_now = member.votes
         state_now = self.state(member.id)
-        _note(self.left, member.id, state_now is State.LEFT)
-        _note(self.confirmed, member.id, OPERATOR in now)
-        _note(self.absent, member.id, not state_now.present)
-        _note(self._unread, member.id, member.record is not None and member.claims is None)
+        _set_membership(self.left, member.id, state_now is State.LEFT)
+        _set_membership(self.confirmed, member.id, OPERATOR in votes_now)
+        _set_membership(self.absent, member.id, not state_now.present)
+        _set_membership(
+            self._unread, member.id, member.record is not None and member.claims is None
+        )
         change = Change(
             member=member.id,
             state_before=state,
@@ -352,8 +369,8 @@ class Roster:
             record=member.record,
             claims_before=claims,
             claims=member.claims,
-            votes=now,
-            new_votes=now - votes if member.accused == accused else now,
+            votes=votes_now,
+            new_votes=votes_now - votes if member.accused == accused else votes_now,
             source=source,
         )
         self._undelivered.append(change)
@@ -372,7 +389,7 @@ class Roster:
             self._delivering = False
 
 
-def _note(ids: set[str], id: str, belongs: bool) -> None:
+def _set_membership(ids: set[str], id: str, belongs: bool) -> None:
     if belongs:
         ids.add(id)
     else:

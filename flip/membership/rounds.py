@@ -1,14 +1,16 @@
-"""The order of routine probes, and their rounds, which a small cluster spreads over the interval.
+"""The order and the timing of routine probes, and the passive monitoring that saves some of them.
 
-A failure is noticed at the next probe by any peer. If three nodes probe at the same instant, that
-takes half an interval on average; a third of an interval apart, it takes 0.28 of one. No clocks are
-compared: each node times its rounds from the pings of its predecessor.
+`Detector` probes some members in each *round*, once per gossip interval; `Rotation` chooses them.
 
-Passive monitoring, with which one exchange per interval serves both nodes of a pair.
+`RoundTimer` spreads the rounds of a small cluster over the interval. A failure is noticed at the
+next probe by any peer. If three nodes probe at the same instant, that takes half an interval on
+average; a third of an interval apart, it takes 0.28 of one. No clocks are compared: the nodes form
+a ring by ID, and each times its rounds from the pings of its *predecessor*.
 
-A node puts a challenge into each ack to its predecessor, and the predecessor's next ping returns
-it. That proves liveness as an ack does, so the node omits its own routine probe for as long as
-those pings arrive on time. A peer of an older version returns no challenge, and is always probed.
+With `PassiveMonitor`, one exchange per interval serves both nodes of a pair. A node puts a
+*challenge* into each ack to its predecessor, and the predecessor's next ping returns it. That
+proves liveness as an ack does, so the node omits its own routine probe for as long as those pings
+arrive on time. A peer of an older version returns no challenge, and is always probed.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from flip.membership.repeat import repeating
 from flip.membership.roster import Change, Roster
 from flip.timers import Timers
 
-JITTER = 0.1  # of the distance between two nodes' rounds
+JITTER = 0.1  # tolerated timing error, as a fraction of the distance between two nodes' rounds
 
 
 # The jitter estimate is modelled on TCP's retransmission timer (RFC 6298).
@@ -57,9 +59,9 @@ class PassiveMonitor:
         self._quorum_tracker = quorum_tracker
         self._overdue = overdue
         self._unanswered = unanswered
-        self._challenge: tuple[str, int] | None = None
+        self._challenge: tuple[str, int] | None = None  # the peer and the number sent to it
         self._sent = 0.0  # when the challenge was sent
-        self._jitter = 0.0
+        self._jitter = 0.0  # the pings' mean deviation from the interval, in seconds
         # Not `Timers`, whose bookkeeping would add to the cost of every ack of an idle node.
         self._timer: IDelayedCall | None = None
 
@@ -96,7 +98,8 @@ class PassiveMonitor:
 
     def stop(self) -> None:
         """Stop waiting for a ping, and invalidate the outstanding challenge."""
-        self.peer = self._challenge = None
+        self.peer = None
+        self._challenge = None
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -110,7 +113,8 @@ class PassiveMonitor:
         return min(timeout / TRIES, max(timeout / PROMPT, DEVIATIONS * self._jitter))
 
     def _expire(self, peer: str) -> None:
-        self.peer = self._timer = None
+        self.peer = None
+        self._timer = None
         self._overdue(peer)
 
 
@@ -120,7 +124,7 @@ class Rotation:
     def __init__(self, rng: random.Random, roster: Roster) -> None:
         self._rng = rng
         self._roster = roster
-        self._waiting: list[str] = []
+        self._waiting: list[str] = []  # the rest of the current cycle
 
     def switch(self) -> None:
         """Forget the members that are no longer in the roster."""
@@ -138,7 +142,8 @@ class Rotation:
             return self.members()
         chosen: list[str] = []
         while self._waiting and len(chosen) < count:
-            if (id := self._waiting.pop(0)) not in self._roster.left:
+            id = self._waiting.pop(0)
+            if id not in self._roster.left:
                 chosen.append(id)
         if len(chosen) < count:
             # Start the next cycle, without probing any member twice in this round.
@@ -216,17 +221,17 @@ class RoundTimer:
         """
         began = self._loop.starttime
         interval = self.interval
-        if began is None or not self._place:
+        if began is None or self._place == 0:  # the first node of the ring sets the phase
             return
         now = self._clock.seconds()
-        distance = interval / self._size
+        distance = interval / self._ring_size
         previous = self._last_ping
         self._last_ping = now
         # Only the pings of a round are an interval apart; retries and triggered probes are not.
         if abs(now - previous - interval) > JITTER * distance:
             return
-        error = (now + distance - began) % interval
-        if min(error, interval - error) > 2 * JITTER * distance:
+        phase_error = (now + distance - began) % interval
+        if min(phase_error, interval - phase_error) > 2 * JITTER * distance:
             self.restart_in(distance)
 
     def _changed(self, change: Change) -> None:
@@ -236,5 +241,7 @@ class RoundTimer:
     def _form_ring(self) -> None:
         roster = self._roster
         ring = sorted([roster.me, *filter(roster.present, roster.others)])
-        self._size, self._place = len(ring), ring.index(roster.me)
-        self.predecessor = ring[self._place - 1] if self._place or len(ring) > 2 else None
+        self._ring_size = len(ring)
+        self._place = ring.index(roster.me)
+        has_predecessor = self._place > 0 or len(ring) > 2
+        self.predecessor = ring[self._place - 1] if has_predecessor else None

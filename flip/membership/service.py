@@ -1,6 +1,10 @@
 """The membership service: the facade over failure detection, gossip and anti-entropy.
 
 Higher layers read `roster`, `has_quorum` and `ready`, publish through `own`, and observe changes.
+
+The *roster* is the gossiped state of all members. The `QuorumTracker` has this node's first-hand
+evidence about them, which the `Detector` collects with probes. `Membership` creates these parts and
+passes events between them; docs/internals/failure-detection.md describes the rules.
 """
 
 from __future__ import annotations
@@ -76,7 +80,11 @@ class SilentPeersMemory(Memory, frozen=True):
 
 
 class SilentPeers:
-    """Carries the evidence against peers and witnesses. Evidence for them must be fresh (D5)."""
+    """Carries the evidence against peers and witnesses across a graceful restart.
+
+    Evidence in their favour is not carried, because it must be fresh (D5 in
+    docs/internals/design.md).
+    """
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
@@ -164,12 +172,18 @@ class Membership(Service):
         self.lag_monitor = LagMonitor(reactor, lag_period(config), self._late)
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)
-        reached = self._witnessed if self.witness else None
+        reached = self._has_usable_witness if self.witness else None
         self.quorum_tracker = QuorumTracker(
             self.roster, config.ping_timeout, reactor.seconds, reached
         )
         self.refusals = Refusals(
-            config, reactor, seal, self.roster, self.quorum_tracker, self.judge, self._reaches
+            config,
+            reactor,
+            seal,
+            self.roster,
+            self.quorum_tracker,
+            self.judge,
+            self._witness_replied,
         )
         self.confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
@@ -213,7 +227,7 @@ class Membership(Service):
             dropped=self.protocol.drop,
         )
         self.sync.yields = self.refusals.yields_to
-        self._listening = NodeSockets(reactor, self.protocol, self.sync)
+        self._sockets = NodeSockets(reactor, self.protocol, self.sync)
         self._anti_entropy = AntiEntropy(
             self._active,
             reactor,
@@ -287,14 +301,14 @@ class Membership(Service):
 
     def listen(self) -> None:
         """Open the sockets; raise `CannotListen` if the address is not local or the port in use."""
-        self._listening.listen(self.config)
+        self._sockets.listen(self.config)
 
     async def move(self, config: Config) -> None:
         """Rebind the sockets for a new configuration; the caller must then call `switch`.
 
         :raises CannotListen: the new address cannot be bound; the previous one is restored.
         """
-        await self._listening.move(self.config, config)
+        await self._sockets.move(self.config, config)
 
     def admit(
         self,
@@ -307,7 +321,8 @@ class Membership(Service):
         :param addresses: the addresses of the guests that this node may contact.
         :param revoked: former cluster keys; a peer that uses one is notified that it was revoked.
         """
-        self._guests, self.sync.guests = tuple(guests), addresses
+        self._guests = tuple(guests)
+        self.sync.guests = addresses
         self._seal.admit(self.config.servers, self._guests)
         self._seal.revoked = revoked
 
@@ -323,7 +338,9 @@ class Membership(Service):
         if config.witness != before.witness:
             self._replace_witnesses(config, echo)
         witness = self.witness
-        self.quorum_tracker.switch(config.ping_timeout, self._witnessed if witness else None)
+        self.quorum_tracker.switch(
+            config.ping_timeout, self._has_usable_witness if witness else None
+        )
         self.refusals.switch(config)
         self.confirmations.switch()
         self._dissemination.switch(self._room(config))
@@ -358,16 +375,16 @@ class Membership(Service):
 
     def ask_witness(self, since: float) -> bool:
         """Return whether a witness has answered a ping sent since `since`; if not, ping again."""
-        reached = self._reaches(since)
+        reached = self._witness_replied(since)
         if not reached and self.witness is not None and not self.witness.missing:
             self.witness.ask()
         return reached
 
-    def _witnessed(self, since: float) -> bool:
+    def _has_usable_witness(self, since: float) -> bool:
         usable = self.config.witness_counts and not self.refusals.blocks_witness
-        return usable and self._reaches(since)
+        return usable and self._witness_replied(since)
 
-    def _reaches(self, since: float) -> bool:
+    def _witness_replied(self, since: float) -> bool:
         return self.witness is not None and self.witness.reached(since)
 
     def _room(self, config: Config) -> int:
@@ -400,7 +417,7 @@ class Membership(Service):
         self._exchange.stop()
         self.sync.stop()
         self.protocol.mute = True
-        await self._listening.close()
+        await self._sockets.close()
 
     def confirm_down(self, ids: Iterable[str]) -> None:
         """Mark members as down on an operator's confirmation, until they return.
@@ -457,6 +474,7 @@ class Membership(Service):
             self.sync.begin(peer)
 
     def _late(self, stall: float) -> None:
+        """Slow down after a lag, and discard all evidence after a stall longer than the timeout."""
         self.health.late(stall)
         self.detector.slow_down()
         if stall > self.config.ping_timeout:
@@ -470,24 +488,20 @@ class Membership(Service):
             self.detector.probe_all_again()
 
     def _changed(self, change: Change) -> None:
+        """Fetch a changed member's claims if necessary, and pass urgent changes on to peers."""
         member = self.roster[change.member]
         if member.has_malformed_claims:
             self.protocol.reject_claims(member.id, change.source)
         elif change.record is not None and change.claims is None:
             self._anti_entropy.fetch(member, change.source)
-        moved = change.state is not change.state_before
-        urgent = moved or bool(change.new_votes)
-        record = change.record
-        before = change.record_before
-        if record is not None and record is not before:
-            urgent = urgent or before is None or _head(record) != _head(before)
-        if urgent and change.member != self.roster.me:
+        state_changed = change.state is not change.state_before
+        if change.member != self.roster.me and _is_urgent(change):
             # Only the suspect can refute a vote, but relaying hundreds to it would flood it.
             relayed = change.source != self.roster.me
-            notify_suspect = bool(change.new_votes) and (moved or not relayed)
+            notify_suspect = bool(change.new_votes) and (state_changed or not relayed)
             concerned = frozenset((change.member,) if notify_suspect else ())
             self.push_soon(concerned, relayed=relayed)
-        if moved:
+        if state_changed:
             self.judge()
 
     def _own_raised(self, incarnation: int, voters: frozenset[str]) -> None:
@@ -502,7 +516,18 @@ class Membership(Service):
         call_each(self._duplicate_observers, started_later)
 
 
-def _head(record: Record) -> tuple[object, ...]:
+def _is_urgent(change: Change) -> bool:
+    """Return whether a change is pushed to peers at once, instead of riding on the next probes."""
+    if change.state is not change.state_before or change.new_votes:
+        return True
+    record = change.record
+    before = change.record_before
+    if record is None or record is before:
+        return False
+    return before is None or _urgent_fields(record) != _urgent_fields(before)
+
+
+def _urgent_fields(record: Record) -> tuple[object, ...]:
     """Return the record fields whose changes are relayed at once; claims are not among them."""
     eligibility = record.ineligible, record.standings
     return record.incarnation, record.status, eligibility, record.config_digest
@@ -522,6 +547,7 @@ def _names(config: Config) -> dict[str, tuple[str, ...]]:
 
 
 def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
+    """Return the data lists with which this configuration can decode claims, by digest."""
     lists = (*_names(config).values(), *_data(config).values())
     return {data_digest(points): points for points in lists}
 

@@ -54,6 +54,7 @@ CHUNK = 60_000  # bytes
 SHARE = 30  # members merged per event-loop iteration; about 5 ms of CPU
 LARGEST = 16 * 1024 * 1024  # maximum bytes of one message from an authenticated peer
 TIME_LIMIT = 10.0  # seconds for a whole exchange, regardless of progress
+# The first byte of a frame's payload.
 LAST = b"\x00"
 MORE = b"\x01"
 
@@ -73,6 +74,8 @@ class Sync(Factory):
     :ivar answers: the handler for consensus requests.
     :ivar yields: returns whether this node leaves the witness to a peer.
     :ivar guests: the addresses of nodes that are not members but can be sent consensus requests.
+    :ivar errors: by peer, why the last exchange that this node started has failed.
+    :ivar last: by peer, when the last exchange that this node started has succeeded.
     """
 
     noisy = False
@@ -116,7 +119,8 @@ class Sync(Factory):
     def begin(self, peer: str) -> None:
         """Start a state exchange with `peer`, unless one is in progress."""
         if peer not in self._running and not self._stopped:
-            done = self._running[peer] = Deferred.fromCoroutine(self._exchange(peer))
+            done = Deferred.fromCoroutine(self._exchange(peer))
+            self._running[peer] = done
             done.addCallbacks(
                 lambda _: self._succeeded(peer), lambda failure: self._failed(peer, failure)
             ).addErrback(lambda error: _log.failure("cannot finish a state exchange", error))
@@ -132,9 +136,9 @@ class Sync(Factory):
     def switch(self, addresses: Mapping[str, Address]) -> None:
         """Apply new member addresses, and cancel exchanges with removed members."""
         self._addresses = dict(addresses)
-        for known in (self.errors, self.last):
-            for peer in known.keys() - addresses.keys():
-                del known[peer]
+        for by_peer in (self.errors, self.last):
+            for peer in by_peer.keys() - addresses.keys():
+                del by_peer[peer]
         for peer in self._running.keys() - addresses.keys():
             self._running[peer].cancel()
 
@@ -159,7 +163,9 @@ class Sync(Factory):
         """Return whether a new connection fits, evicting an unauthenticated one if necessary."""
         if len(self._accepted) < CONNECTIONS:
             return True
-        unauthenticated = next((one for one in self._accepted if one.peer is None), None)
+        unauthenticated = next(
+            (protocol for protocol in self._accepted if protocol.peer is None), None
+        )
         if unauthenticated is not None:
             address = self._accepted.pop(unauthenticated)
             unauthenticated.abort()
@@ -172,8 +178,8 @@ class Sync(Factory):
 
     async def _ask(self, peer: str, question: ConsensusRequest) -> ConsensusResponse:
         nonce = self._rng.getrandbits(63)
-        asked = replace(question, incarnation=self._incarnation, nonce=nonce)
-        answer = await self._round_trip(peer, asked)
+        request = replace(question, incarnation=self._incarnation, nonce=nonce)
+        answer = await self._round_trip(peer, request)
         if not isinstance(answer, ConsensusResponse) or answer.nonce != nonce:
             raise SyncFailed(f"(the response from {peer} does not match the request)")
         return answer
@@ -188,10 +194,12 @@ class Sync(Factory):
             raise UnknownSender(f"({sender} is not a member yet)")
         if not isinstance(message, SyncRequest):
             raise MalformedPacket(f"(unsolicited response from {sender})")
-        return Deferred.fromCoroutine(self._exchanged(sender, message, protocol))
+        return Deferred.fromCoroutine(self._answer_exchange(sender, message, protocol))
 
-    async def _exchanged(self, sender: str, message: SyncRequest, protocol: SyncProtocol) -> None:
-        await self._learn(sender, message)
+    async def _answer_exchange(
+        self, sender: str, message: SyncRequest, protocol: SyncProtocol
+    ) -> None:
+        await self._merge_state(sender, message)
         lists = self._roster.lists
         wanted = {digest: lists[digest] for digest in message.wanted if digest in lists}
         answer = SyncResponse(self._incarnation, message.nonce, self._full_state(), wanted)
@@ -220,6 +228,7 @@ class Sync(Factory):
             _log.failure("cannot answer a state exchange", failure)
 
     async def _exchange(self, peer: str) -> None:
+        """Send this node's state to `peer`, and merge the state and data lists that it returns."""
         nonce = self._rng.getrandbits(63)
         wanted = tuple(sorted(self._roster.missing_lists))
         request = SyncRequest(self._incarnation, nonce, self._full_state(), wanted)
@@ -227,10 +236,10 @@ class Sync(Factory):
         if not isinstance(message, SyncResponse) or message.nonce != nonce:
             raise SyncFailed(f"(the response from {peer} does not match the request)")
         waiting = self._roster.take_lists(message.lists)
-        for at in range(0, len(waiting), SHARE):
-            self._roster.read_claims(waiting[at : at + SHARE])
+        for start in range(0, len(waiting), SHARE):
+            self._roster.read_claims(waiting[start : start + SHARE])
             await self._yield_to_reactor(peer)
-        await self._learn(peer, message)
+        await self._merge_state(peer, message)
 
     async def _round_trip(self, peer: str, message: SyncMessage) -> SyncMessage:
         """Send one request to `peer` and return its response."""
@@ -272,13 +281,14 @@ class Sync(Factory):
         if self._stopped or peer not in self._roster:
             raise SyncFailed(f"({peer} is no longer a member, or this node is stopping)")
 
-    async def _learn(self, sender: str, message: SyncRequest | SyncResponse) -> None:
+    async def _merge_state(self, sender: str, message: SyncRequest | SyncResponse) -> None:
+        """Merge a peer's full state, `SHARE` members per event-loop iteration."""
         # Updates stay merged even if the exchange fails later: a partial join is still valid.
         updates = message.updates
         self._roster.merge(updates[:SHARE], sender)
-        for at in range(SHARE, len(updates), SHARE):
+        for start in range(SHARE, len(updates), SHARE):
             await self._yield_to_reactor(sender)
-            self._roster.merge(updates[at : at + SHARE], sender)
+            self._roster.merge(updates[start : start + SHARE], sender)
         self._roster.witness(sender, message.incarnation)
 
     def _succeeded(self, peer: str) -> None:
@@ -358,16 +368,17 @@ class SyncProtocol(Int32StringReceiver):
         if self.message.called:
             return  # already rejected or complete: ignore further frames
         try:
-            message = self._take(string)
+            message = self._take_frame(string)
         except RevokedKeyPacket as error:
             self._fail(error)
         except WireError as error:
             self._refuse(error)
         else:
             if message is not None and self.peer is not None:
-                self.message.callback((self.peer[0], message))
+                sender, _ = self.peer
+                self.message.callback((sender, message))
 
-    def _take(self, frame: bytes) -> SyncMessage | None:
+    def _take_frame(self, frame: bytes) -> SyncMessage | None:
         """Append a frame; return the decoded message if it is complete, else None."""
         opened = self._seal.unseal(frame, Transport.TCP)
         peer = opened.sender, opened.boot
@@ -375,21 +386,21 @@ class SyncProtocol(Int32StringReceiver):
             raise MalformedPacket("(two senders on one connection)")
         self.peer = peer
         self._key = opened.key
-        more = opened.payload[:1]
+        flag = opened.payload[:1]
         chunk = opened.payload[1:]
-        if more not in (LAST, MORE):
+        if flag not in (LAST, MORE):
             raise MalformedPacket("(a TCP frame with an invalid continuation flag)")
         self._payload += chunk
         if len(self._payload) > LARGEST:
             raise MalformedPacket(f"(a message over {LARGEST} bytes)")
-        return decode_sync(self._payload) if more == LAST else None
+        return decode_sync(self._payload) if flag == LAST else None
 
     def send(self, peer: str, message: SyncMessage, key: bytes = b"") -> None:
         """Send a message as one or more frames, encrypted with `key` or the request's key."""
         payload = encode(message)
-        for at in range(0, len(payload), CHUNK):
-            last = at + CHUNK >= len(payload)
-            chunk = (LAST if last else MORE) + payload[at : at + CHUNK]
+        for start in range(0, len(payload), CHUNK):
+            last = start + CHUNK >= len(payload)
+            chunk = (LAST if last else MORE) + payload[start : start + CHUNK]
             frame = self._seal.seal(chunk, Transport.TCP, peer, key or self._key)
             self.sendString(frame)
 

@@ -23,7 +23,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.membership.repeat import repeating
 from flip.timers import Timers
 
-FIRST = 5
+FIRST = 5  # peers in the first sample of a sweep
 RATE = 200  # probes per second, so that a hundred simultaneous failures cause no storm
 BURST = 20  # probes at once, so that small clusters never wait
 SLOWEST = 5  # minimum probes per second
@@ -47,10 +47,10 @@ class Sweep:
         self._rng = rng
         self._candidates = candidates
         self._probe = probe
-        self._waiting: set[str] = set()
-        self._swept: set[str] = set()
-        self._missed = False
-        self._width = FIRST
+        self._waiting: set[str] = set()  # the members of the sample that have no result yet
+        self._swept: set[str] = set()  # the suspect, and all members of this sweep's samples
+        self._missed = False  # a probe of the current sample has failed
+        self._width = FIRST  # the size of the sample
 
     def start(self, suspect: str) -> None:
         """Start a sweep because `suspect` stopped responding, unless one is in progress."""
@@ -101,14 +101,15 @@ class ProbeRateLimiter:
         self._start = start
         self._queue: OrderedDict[str, None] = OrderedDict()
         self._tokens = float(BURST)
-        self._counted = self._slowed = clock.seconds()
-        self._least = float(RATE)  # the rate just after the last slowdown
+        self._refilled_at = clock.seconds()
+        self._slowed_at = self._refilled_at
+        self._slowed_rate = float(RATE)  # the rate just after the last slowdown
         self._timers = Timers(clock)
 
     @property
     def rate(self) -> float:
         """The current limit, in probes per second."""
-        return min(RATE, self._least + RISE * (self._clock.seconds() - self._slowed))
+        return min(RATE, self._slowed_rate + RISE * (self._clock.seconds() - self._slowed_at))
 
     @property
     def _burst(self) -> float:
@@ -116,8 +117,8 @@ class ProbeRateLimiter:
 
     def slow_down(self) -> None:
         """Halve the rate, because this node is overloaded or short of CPU."""
-        self._least = max(SLOWEST, self.rate / 2)
-        self._slowed = self._clock.seconds()
+        self._slowed_rate = max(SLOWEST, self.rate / 2)
+        self._slowed_at = self._clock.seconds()
         self._tokens = min(self._tokens, self._burst)
 
     def add(self, members: Iterable[str]) -> None:
@@ -128,7 +129,7 @@ class ProbeRateLimiter:
 
     def take(self) -> bool:
         """Consume a token if one is available, and return whether one was."""
-        self._count()
+        self._refill()
         if self._tokens < 1:
             return False
         self._tokens -= 1
@@ -139,13 +140,13 @@ class ProbeRateLimiter:
         self._queue.clear()
         self._timers.clear()
 
-    def _count(self) -> None:
+    def _refill(self) -> None:
         now = self._clock.seconds()
-        self._tokens = min(self._burst, self._tokens + (now - self._counted) * self.rate)
-        self._counted = now
+        self._tokens = min(self._burst, self._tokens + (now - self._refilled_at) * self.rate)
+        self._refilled_at = now
 
     def _drain(self) -> None:
-        self._count()
+        self._refill()
         while self._queue and self._tokens >= 1:
             member, _ = self._queue.popitem(last=False)
             self._tokens -= 1

@@ -57,11 +57,11 @@ class Witnesses:
         self._timeout = timeout
         self._interval = interval
         self._changed = changed
-        self._newest = NEVER
-        self._asked = NEVER
+        self._newest = NEVER  # the latest time in `last`
+        self._asked = NEVER  # when the witnesses were last pinged
         self._was_reached: bool | None = None  # None: not yet known
         self._started = NEVER
-        self._requests: dict[tuple[str, int], float] = {}
+        self._requests: dict[tuple[str, int], float] = {}  # send times, by address and nonce
         self._missed: dict[str, int] = {}  # regular pings since the last reply, if there was one
         self._timers = Timers(clock)
         self._loop = repeating(clock, self._round, "the witness check")
@@ -76,14 +76,18 @@ class Witnesses:
         changed: Callable[[], None],
     ) -> Witnesses | None:
         """Create an instance from a configuration; return None without witnesses or `echo`."""
-        named = config.witness
-        if named is None or echo is None:
+        settings = config.witness
+        if settings is None or echo is None:
             return None
-        return cls(clock, rng, echo, named.addresses, named.interval, named.timeout, changed)
+        return cls(
+            clock, rng, echo, settings.addresses, settings.interval, settings.timeout, changed
+        )
 
     def inherit(self, former: Witnesses) -> None:
         """Keep the replies of the addresses that an earlier configuration had too."""
-        self.last = {one: former.last[one] for one in self.addresses if one in former.last}
+        self.last = {
+            address: former.last[address] for address in self.addresses if address in former.last
+        }
         self._newest = max(self.last.values(), default=NEVER)
         self._missed = {address: former._missed[address] for address in self.last}
 
@@ -177,10 +181,13 @@ class Witnesses:
         self._update()
 
     def _update(self) -> None:
+        """Log and report a change in whether any witness is reachable."""
         reached = self.reached()
         early = self._clock.seconds() - self._started < self._timeout
-        if reached is self._was_reached or (not reached and self._was_reached is None and early):
+        if reached is self._was_reached:
             return
+        if not reached and self._was_reached is None and early:
+            return  # the first pings may still be answered
         self._was_reached = reached
         if reached:
             latest = max(self.last, key=self.last.__getitem__)

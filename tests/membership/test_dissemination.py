@@ -100,7 +100,7 @@ class PendingUpdateTests(SynchronousTestCase):
         systems = tuple(f"{n:64}" for n in range(30))
         self.learn(Update("b", record("b", ineligible=systems), b""))
         assert_that(self.next_packet(), empty())
-        assert_that(self.news._sent, empty())
+        assert_that(self.news._times_sent, empty())
         assert_that(self.news.about("b"), equal_to(None))
 
     def test_packet_to_a_suspect_begins_with_the_votes_against_it(self) -> None:

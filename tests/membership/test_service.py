@@ -367,7 +367,7 @@ class AntiEntropyTests(ServiceTestCase):
         self.isolate("a")
         a.own.amend(claims=ONE)
         self.run_for(0.3)
-        a.protocol._dissemination._sent.clear()
+        a.protocol._dissemination._times_sent.clear()
         self.network.heal()
         self.run_for(2 * INTERVAL + 1)
         for member in (b, c):
