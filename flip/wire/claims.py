@@ -1,9 +1,16 @@
 """The encoding of a member's claims as bitmaps over the configured data points.
 
+A *claim* says that a member is acquiring, holds or is releasing a data point (`Phase`). A system's
+*data list* has its data points in order, and is identified by a digest. The encoded claims of one
+member are a *body*, which is identified by its hash.
+
 A body is a msgpack map from system to [digest of the system's data list, {phase: bitmap}, {phase:
 [names]}]. Bit i of a bitmap (least significant first, trailing zero bytes omitted) represents the
 i-th data point. Data points left over from an older configuration are named, or follow as the
-digest of a former list and bitmaps over that. A hash of the bytes identifies the claims.
+digest of a *former list* and bitmaps over that.
+
+A system can have thousands of data points, so the code works on whole bitmaps, held as integers,
+and avoids loops in Python over all data points.
 """
 
 from __future__ import annotations
@@ -53,7 +60,10 @@ _Body = dict[str, _Entry]
 
 _PHASES = tuple(Phase)
 _IS_ONE = bytes(byte == ord("1") for byte in range(256))  # translates ASCII digits to 0 or 1
-_DIGITS = {phase: bytes(b"01"[byte == phase] for byte in range(256)) for phase in Phase}
+# By phase: a table that translates the phase's value to ASCII 1, and any other byte to ASCII 0.
+_DIGITS = {
+    phase: bytes(ord("1" if byte == phase else "0") for byte in range(256)) for phase in Phase
+}
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(_Body)
@@ -110,24 +120,26 @@ class Phases(dict[str, Phase]):
         place = self.data_list.place
         new.update(self)
         new.named.update(self.named)
+        # Collect the bits to flip in byte arrays, because each change of an integer would copy it.
         toggled = {phase: bytearray(len(self.points) // 8 + 1) for phase in _PHASES}
         for datum, phase in changes.items():
             before = new.pop(datum, None)
-            at = place.get(datum)
+            index = place.get(datum)
             if phase is not None:
                 new[datum] = phase
-            if at is not None:
+            if index is not None:
                 if before is not None:
-                    toggled[before][at >> 3] ^= 1 << (at & 7)
+                    toggled[before][index >> 3] ^= 1 << (index & 7)
                 if phase is not None:
-                    toggled[phase][at >> 3] ^= 1 << (at & 7)
+                    toggled[phase][index >> 3] ^= 1 << (index & 7)
             elif phase is not None:
                 new.named[datum] = phase
             else:
                 new.named.pop(datum, None)
-        for one, bitmap in toggled.items():
-            if bits := self.bits.get(one, 0) ^ int.from_bytes(bitmap, "little"):
-                new.bits[one] = bits
+        for phase, bitmap in toggled.items():
+            bits = self.bits.get(phase, 0) ^ int.from_bytes(bitmap, "little")
+            if bits:
+                new.bits[phase] = bits
         return new
 
 
@@ -143,12 +155,13 @@ def differing(
     if isinstance(new, Phases) and not old:
         old = Phases(new.points)
     if isinstance(old, Phases) and isinstance(new, Phases) and old.points is new.points:
-        toggled = reduce(or_, (old.bits.get(one, 0) ^ new.bits.get(one, 0) for one in phases))
-        found = _marked(new.points, toggled)
+        toggled = reduce(or_, (old.bits.get(phase, 0) ^ new.bits.get(phase, 0) for phase in phases))
+        listed = _points_with_bits(new.points, toggled)
         named = sorted(datum for datum, _ in old.named.items() ^ new.named.items())
-        return list(dict.fromkeys(found + named))
-    both = {**old, **new}
-    return list(compress(both, map(is_not, map(old.get, both), map(new.get, both))))
+        return list(dict.fromkeys(listed + named))
+    claimed = {**old, **new}
+    has_changed = map(is_not, map(old.get, claimed), map(new.get, claimed))
+    return list(compress(claimed, has_changed))
 
 
 class UnreadableClaims(FlipError):
@@ -171,8 +184,12 @@ def claims_hash(body: bytes) -> bytes:
 
 def unlisted(claims: Claims, data: Mapping[str, Sequence[str]]) -> Claims:
     """Return the claims on data points that `data` does not list, by system."""
-    named = {name: _split(phases, data.get(name, ()))[-1] for name, phases in claims.items()}
-    return {system: phases for system, phases in named.items() if phases}
+    leftovers = {}
+    for system, phases in claims.items():
+        _, _, named = _split(phases, data.get(system, ()))
+        if named:
+            leftovers[system] = named
+    return leftovers
 
 
 def encode_claims(
@@ -190,12 +207,12 @@ def encode_claims(
         if phases:
             points = tuple(data.get(system, ()))
             digest, bits, named = _split(phases, points)
-            listed = digest, _bitmaps(bits)
+            listed = digest, _as_bitmaps(bits)
             if former and system in former:
-                former_bits = _bits(named, former[system].points)
-                body[system] = (*listed, {}, former[system].digest, _bitmaps(former_bits))
+                former_bits = _bits_by_phase(named, former[system].points)
+                body[system] = (*listed, {}, former[system].digest, _as_bitmaps(former_bits))
             else:
-                body[system] = (*listed, _names(named))
+                body[system] = (*listed, _names_by_phase(named))
     return _encoder.encode(body) if body else b""
 
 
@@ -219,7 +236,7 @@ def list_digests(body: bytes) -> frozenset[bytes]:
 
     :raises MalformedPacket: the body is not valid output of `encode_claims`.
     """
-    return _digests(_decode(body))
+    return _needed_digests(_decode(body))
 
 
 def decode_claims(
@@ -233,29 +250,30 @@ def decode_claims(
     :raises MalformedPacket: the body is not valid output of `encode_claims`.
     """
     decoded = _decode(body)
-    missing = _digests(decoded) - lists.keys()
+    missing = _needed_digests(decoded) - lists.keys()
     if missing:
         raise UnreadableClaims(tuple(sorted(missing)))
     return {
-        system: _read(system, entry, lists, (before or {}).get(system))
+        system: _decode_system(system, entry, lists, (before or {}).get(system))
         for system, entry in decoded.items()
     }
 
 
-def _read(
+def _decode_system(
     system: str,
     entry: _Entry,
     lists: Mapping[bytes, Sequence[str]],
     before: Mapping[str, Phase] | None,
 ) -> Phases:
     former = lists.get(entry.former_digest, ())
-    if entry.former_bitmaps and not entry.bitmaps:  # as for an emptied system: this is incremental
-        return _join(system, entry.former_bitmaps, entry.names, former, before)
+    if entry.former_bitmaps and not entry.bitmaps:
+        # All claims are leftovers, as in an emptied system. Bitmaps allow incremental decoding.
+        return _build_phases(system, entry.former_bitmaps, entry.names, former, before)
     leftovers = _leftovers(system, entry, former)
-    return _join(system, entry.bitmaps, leftovers, lists.get(entry.digest, ()), before)
+    return _build_phases(system, entry.bitmaps, leftovers, lists.get(entry.digest, ()), before)
 
 
-def _digests(body: _Body) -> frozenset[bytes]:
+def _needed_digests(body: _Body) -> frozenset[bytes]:
     configured = {entry.digest for entry in body.values() if entry.bitmaps}
     former = {entry.former_digest for entry in body.values() if entry.former_bitmaps}
     return frozenset(configured | former)
@@ -267,7 +285,7 @@ def _leftovers(system: str, entry: _Entry, former: Sequence[str]) -> dict[Phase,
     for phase, bitmap in entry.former_bitmaps.items():
         bits = int.from_bytes(bitmap, "little")
         _check_range(system, bits, former)
-        names[phase] = names.get(phase, []) + _marked(former, bits)
+        names[phase] = names.get(phase, []) + _points_with_bits(former, bits)
     return names
 
 
@@ -288,7 +306,9 @@ def _decode(body: bytes) -> _Body:
 
 @lru_cache(maxsize=64)
 def _index(points: tuple[str, ...]) -> DataList:
-    return DataList(points, data_digest(points), {datum: at for at, datum in enumerate(points)})
+    return DataList(
+        points, data_digest(points), {datum: index for index, datum in enumerate(points)}
+    )
 
 
 def _split(
@@ -311,60 +331,69 @@ def _is_same(first: Sequence[str], second: Sequence[str]) -> bool:
     return first is second or first == second
 
 
-def _bits(phases: Mapping[str, Phase], points: Sequence[str]) -> dict[Phase, int]:
+def _bits_by_phase(phases: Mapping[str, Phase], points: Sequence[str]) -> dict[Phase, int]:
     if isinstance(phases, Phases) and _is_listed(phases, points):
         return phases.bits
+    # One byte per data point, last first: its phase, or 0. Each phase reads it as a binary number.
     codes = bytes(map(phases.get, reversed(points), repeat(0)))
     return {phase: int(codes.translate(_DIGITS[phase]), 2) for phase in _PHASES if phase in codes}
 
 
-def _bitmaps(bits_by_phase: Mapping[Phase, int]) -> dict[Phase, bytes]:
+def _as_bitmaps(bits_by_phase: Mapping[Phase, int]) -> dict[Phase, bytes]:
     return {
         phase: bits.to_bytes((bits.bit_length() + 7) // 8, "little")
         for phase, bits in sorted(bits_by_phase.items())
     }
 
 
-def _names(phases: Mapping[str, Phase]) -> dict[Phase, list[str]]:
+def _names_by_phase(phases: Mapping[str, Phase]) -> dict[Phase, list[str]]:
     names: dict[Phase, list[str]] = {}
     for datum in sorted(phases):
         names.setdefault(phases[datum], []).append(datum)
     return dict(sorted(names.items()))
 
 
-def _join(
+def _build_phases(
     system: str,
     bitmaps: Mapping[Phase, bytes],
     names: Mapping[Phase, Sequence[str]],
     points: Sequence[str],
     before: Mapping[str, Phase] | None,
 ) -> Phases:
+    """Build one system's claims from bitmaps over `points` and from names.
+
+    :param before: earlier claims. If they use the same list, only the changed bits are visited.
+    :raises MalformedPacket: a bit has no data point, or a data point has two phases.
+    """
     claims = Phases(points)
-    known = {}
     numbers = {phase: int.from_bytes(bitmap, "little") for phase, bitmap in bitmaps.items()}
     claims.bits = {phase: bits for phase, bits in numbers.items() if bits}
     claims.named = {datum: phase for phase, listed in names.items() for datum in listed}
     claimed = reduce(or_, claims.bits.values(), 0)
     _check_range(system, claimed, points)
+    copied_bits = {}
     if isinstance(before, Phases) and before.points is points and not before.named:
         claims.update(before)
-        known = before.bits
-        for datum in _marked(points, reduce(or_, known.values(), 0) & ~claimed):
+        copied_bits = before.bits
+        ended = reduce(or_, copied_bits.values(), 0) & ~claimed
+        for datum in _points_with_bits(points, ended):
             del claims[datum]
     for phase, bits in claims.bits.items():
-        claims.update(dict.fromkeys(_marked(points, bits & ~known.get(phase, 0)), phase))
+        entered = bits & ~copied_bits.get(phase, 0)
+        claims.update(dict.fromkeys(_points_with_bits(points, entered), phase))
     claims.update(claims.named)
-    if len(claims) != sum(map(int.bit_count, numbers.values())) + sum(map(len, names.values())):
+    encoded_count = sum(map(int.bit_count, numbers.values())) + sum(map(len, names.values()))
+    if len(claims) != encoded_count:
         raise MalformedPacket("(claims: a data point is claimed twice)")
     return claims
 
 
-def _marked(points: Sequence[str], bits: int) -> list[str]:
+def _points_with_bits(points: Sequence[str], bits: int) -> list[str]:
     """Return the data points whose bits are set."""
     if not bits:
         return []
-    first = (bits & -bits).bit_length() - 1
+    first = (bits & -bits).bit_length() - 1  # the position of the lowest set bit
     digits = f"{bits >> first:b}".encode()[::-1]  # least significant first
     if bits.bit_count() < len(digits) // 16:  # sparse, as for one of many members
-        return [points[first + one.start()] for one in re.finditer(b"1", digits)]
+        return [points[first + match.start()] for match in re.finditer(b"1", digits)]
     return list(compress(points[first : first + len(digits)], digits.translate(_IS_ONE)))

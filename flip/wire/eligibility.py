@@ -1,4 +1,13 @@
-"""The eligibility state that a member advertises per system, which ranks it for placement."""
+"""The eligibility state that a member advertises per system, which ranks it for placement.
+
+A member's record lists the systems for which it is not FIT in `ineligible`. Its `standings` then
+has three parts: one byte with the state for each of those systems, one byte with the cause for
+each, and a msgpack map of *penalties*, which rank members of the same state. The later parts may be
+missing.
+
+A *host setting* is a setting or a missing route that keeps a host's VIPs from answering. Such a
+member advertises DRAINED, and encodes the state that it would otherwise have in its penalty.
+"""
 
 from __future__ import annotations
 
@@ -120,7 +129,9 @@ class ExclusionCause(enum.IntEnum):
     def precedence(self) -> tuple[EligibilityState, bool, int]:
         """The sort key among several causes.
 
-        UNDETECTED must not hide that VIPs are dead, nor a role that a node could not take over.
+        Causes are ordered by their state and then by their value, with two exceptions. UNDETECTED
+        ranks lowest in its state, so that it does not hide a cause that makes VIPs dead. The
+        `ROLE_CAUSES` rank as DRAINED, so that they do not hide that a node could not take over.
         """
         rank = _State.DRAINED if self in ROLE_CAUSES else self.state
         return rank, self is not ExclusionCause.UNDETECTED, self.value
@@ -140,11 +151,9 @@ def eligibility_state(record: Record | None, system: str) -> EligibilityState:
         return EligibilityState.FIT
     place = record.ineligible.index(system)
     value = record.standings[place] if place < len(record.standings) else EligibilityState.FAILING
-    return (
-        EligibilityState(value)
-        if EligibilityState.FIT < value <= EligibilityState.EXCLUDED
-        else EligibilityState.FAILING
-    )
+    if EligibilityState.FIT < value <= EligibilityState.EXCLUDED:
+        return EligibilityState(value)
+    return EligibilityState.FAILING
 
 
 def exclusion_cause(record: Record, system: str) -> ExclusionCause:
@@ -168,11 +177,9 @@ def is_silent(record: Record | None, system: str) -> bool:
 
 def displayed_state(record: Record | None, system: str) -> EligibilityState:
     """Return the state that operators are shown; see `ExclusionCause.advertised`."""
-    return (
-        ExclusionCause.SETTING.state
-        if is_excluded_by_setting(record, system)
-        else eligibility_state(record, system)
-    )
+    if is_excluded_by_setting(record, system):
+        return ExclusionCause.SETTING.state
+    return eligibility_state(record, system)
 
 
 def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
@@ -181,7 +188,9 @@ def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
         return state.name.lower()
     if cause in ROLE_CAUSES:
         return cause.name.lower()
-    return (_State.UNFIT if cause.state is state else cause.state).name.lower()
+    if cause.state is EligibilityState.EXCLUDED:
+        return EligibilityState.UNFIT.name.lower()
+    return cause.state.name.lower()
 
 
 def displayed_standing(record: Record | None, system: str) -> str:
@@ -191,7 +200,7 @@ def displayed_standing(record: Record | None, system: str) -> str:
 
 
 def refined(name: str, record: Record | None, system: str) -> str:
-    """Return a `state_name`, distinguishing a bar from the overlap that precedes it."""
+    """Return a `state_name`, but "second" for a second primary that is not barred yet."""
     role = role_report(record, system).role
     overlaps = name == "barred" and role in (ServiceRole.PRIMARY, ServiceRole.STALE)
     return "second" if overlaps else name
@@ -210,7 +219,8 @@ def state_without_setting(record: Record | None, system: str) -> EligibilityStat
     state = eligibility_state(record, system)
     if state is EligibilityState.DRAINED and is_excluded_by_setting(record, system):
         steps = penalties(record).get(system, 0) // SETTING_PENALTY
-        return EligibilityState(min(steps - 1, state)) if steps else state
+        if steps:  # the inverse of `setting_penalty`
+            return EligibilityState(min(steps - 1, state))
     return state
 
 
@@ -221,7 +231,9 @@ def check_penalty(record: Record | None, system: str) -> int:
 
 def penalties(record: Record | None) -> Mapping[str, int]:
     """Return the penalty that ranks a member within its state, for each system with any."""
-    encoded = b"" if record is None else record.standings[2 * len(record.ineligible) :]
+    if record is None:
+        return NO_PENALTIES
+    encoded = record.standings[2 * len(record.ineligible) :]  # after the states and the causes
     try:
         return _penalties.decode(encoded) if encoded else NO_PENALTIES
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -230,10 +242,11 @@ def penalties(record: Record | None) -> Mapping[str, int]:
 
 def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str, int, int]]:
     """Yield each system whose `check_penalty` has changed, with the old and new value."""
-    was = penalties(before)
-    now = penalties(after)
-    for system in sorted({*was, *now}):
-        old, new = (one.get(system, 0) % SETTING_PENALTY for one in (was, now))
+    old_penalties = penalties(before)
+    new_penalties = penalties(after)
+    for system in sorted({*old_penalties, *new_penalties}):
+        old = old_penalties.get(system, 0) % SETTING_PENALTY
+        new = new_penalties.get(system, 0) % SETTING_PENALTY
         if old != new:
             yield system, old, new
 

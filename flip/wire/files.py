@@ -1,4 +1,9 @@
-"""Which files a node has before the first revision, for peers that cannot ask it over TCP."""
+"""The `files` field of a record: the configuration files of a node that has no revision yet.
+
+It is for peers that cannot ask the node over TCP. The field has the fingerprint of the
+configuration that the node runs, then that of a file with uncommitted edits, if any, then
+`APPROVED` if the node has approved that file.
+"""
 
 from __future__ import annotations
 

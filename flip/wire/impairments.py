@@ -1,7 +1,12 @@
 """What is wrong with a member or its resources, as far as only the member itself can know.
 
-They let every node give the same health verdict. Only `no_grants` affects a decision: it stands in
-for the answer of a voter that cannot be polled.
+Members gossip these *impairments* in their records, so that every node gives the same health
+verdict. Only `no_grants` affects a decision: it stands in for the answer of a voter that cannot be
+polled.
+
+The field has a byte of flags, a byte with the number of entries, the entries, and a bitmap of
+`indirect` over the sorted server IDs. An entry is the index of a field of `Defects` in one byte,
+and a hash of the data point in three.
 """
 
 from __future__ import annotations
@@ -19,7 +24,8 @@ _NO_WITNESS = 1
 _NO_GRANTS = 2
 _FAILED_PROGRAM = 4
 _PAUSED = 8
-_HEADER, _ENTRY = 2, 4  # bytes
+_HEADER = 2  # bytes
+_ENTRY = 4  # bytes
 
 
 class Defects(NamedTuple):
@@ -72,8 +78,13 @@ class Impairments(NamedTuple):
         """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
         if self == Impairments():
             return b""
-        flags = _NO_WITNESS * self.no_witness | _NO_GRANTS * self.no_grants
-        flags |= _FAILED_PROGRAM * self.failed_program | _PAUSED * self.paused
+        conditions = {
+            _NO_WITNESS: self.no_witness,
+            _NO_GRANTS: self.no_grants,
+            _FAILED_PROGRAM: self.failed_program,
+            _PAUSED: self.paused,
+        }
+        flags = sum(flag for flag, applies in conditions.items() if applies)
         entries = [
             bytes([kind]) + _tag(point)
             for kind, points in enumerate(self.defects)
@@ -94,23 +105,32 @@ def reported(
     """
     if record is None or len(record.impairments) < _HEADER:
         return Impairments()
-    (flags, count), rest = record.impairments[:_HEADER], record.impairments[_HEADER:]
-    entries = {rest[place * _ENTRY :][:_ENTRY] for place in range(count)}
-    tags = {entry[1:] for entry in entries}
-    named = [point for point in points if _tag(point) in tags] if entries else []
-    defects = (
-        frozenset(point for point in named if bytes([kind]) + _tag(point) in entries)
-        for kind in range(len(Defects._fields))
-    )
+    flags, count = record.impairments[:_HEADER]
+    rest = record.impairments[_HEADER:]
+    entries = {rest[start : start + _ENTRY] for start in range(0, count * _ENTRY, _ENTRY)}
+    defects = _defects(entries, points)
     bits = int.from_bytes(rest[count * _ENTRY :], "little")
     return Impairments(
         no_witness=bool(flags & _NO_WITNESS),
         no_grants=bool(flags & _NO_GRANTS),
         indirect=frozenset(id for place, id in enumerate(sorted(servers)) if bits >> place & 1),
         failed_program=bool(flags & _FAILED_PROGRAM),
-        defects=Defects(*defects),
+        defects=defects,
         paused=bool(flags & _PAUSED),
     )
+
+
+def _defects(entries: set[bytes], points: Iterable[Point]) -> Defects:
+    """Return the defects that the entries of a record name, among the configured `points`."""
+    if not entries:
+        return Defects()
+    tags = {entry[1:] for entry in entries}
+    named = [point for point in points if _tag(point) in tags]
+    by_kind = (
+        frozenset(point for point in named if bytes([kind]) + _tag(point) in entries)
+        for kind in range(len(Defects._fields))
+    )
+    return Defects(*by_kind)
 
 
 def _tag(point: Point) -> bytes:

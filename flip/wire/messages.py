@@ -337,7 +337,11 @@ class CanGrant(msgspec.Struct, array_like=True, tag=20, gc=False):
 
 
 class ProbeRequest(msgspec.Struct, array_like=True, tag=17, gc=False):
-    """An owner's request to resolve packed IPs on the link of the data point at index `place`."""
+    """An owner's request to resolve packed IPs on the link of the data point at index `place`.
+
+    `control` is one of the owner's own addresses on that link. It is resolved last, and shows
+    whether the link works at all.
+    """
 
     incarnation: Incarnation
     digest: int
@@ -432,19 +436,25 @@ class Unservable(NamedTuple):
 class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     """A node's response to the `ConsensusRequest` with this `nonce`.
 
-    `disk` is the storage ID under which the node is an acceptor. `promised` is the highest ballot
-    that it has promised; `accepted` and `document` are the ballot and value that it accepted last.
-    `in_force` is the number of its committed revision; if that is the request's `number` or later,
-    `document` is that revision. `complaints` are human-readable error messages.
+    Older nodes omit the fields from `running` on.
 
-    Older nodes omit the remaining fields. `running` is the digest of the cluster-wide settings that
-    the member runs, and `pending` that of a file with which it started and whose edits are not
-    committed. `released` is the number of its revision once it has released everything that the
-    revision no longer configures. `unservable` answers `RequestType.EXAMINE`. `yields` is true if
-    the node leaves the witness to the sender; see `flip.membership.refusals`. `forecast` is the
-    detailed answer to `RequestType.EXAMINE`, of which older reviewers read only `unservable`.
-    `founded` is true while a majority may commit the first revision; see
-    `flip.consensus.bootstrap`. `features` is that of its `Record`.
+    :ivar disk: the storage ID under which the node is an acceptor.
+    :ivar in_force: the number of its committed revision.
+    :ivar promised: the highest ballot that it has promised.
+    :ivar accepted: the ballot that it accepted last.
+    :ivar document: the value that it accepted last; or its committed revision, if `in_force` is the
+        request's `number` or later.
+    :ivar complaints: human-readable error messages.
+    :ivar running: the digest of the cluster-wide settings that the member runs.
+    :ivar pending: that of a file with which it started and whose edits are not committed.
+    :ivar released: the number of its revision, once it has released everything that the revision no
+        longer configures.
+    :ivar unservable: the answer to `RequestType.EXAMINE` that older reviewers read.
+    :ivar yields: whether the node leaves the witness to the sender; see `flip.membership.refusals`.
+    :ivar forecast: the detailed answer to `RequestType.EXAMINE`.
+    :ivar founded: true while a majority may commit the first revision; see
+        `flip.consensus.bootstrap`.
+    :ivar features: as in its `Record`.
     """
 
     incarnation: Incarnation

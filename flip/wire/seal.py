@@ -48,12 +48,14 @@ KEY_SIZE = 32
 TAG_SIZE = 16
 KEPT_RUNS = 4  # runs per sender whose replay windows are kept
 
-Ciphers = Callable[[bytes, str, int], "Cipher"]
+Ciphers = Callable[[bytes, str, int], "Cipher"]  # takes a key, a sender and its boot ID
 
 _BOOT_AND_COUNTER = struct.Struct(">QQ")
+_FIXED_HEADER = 3  # bytes before the sender: version, channel and the sender's length
 _NONCE_PREFIX = bytes(4)  # a nonce has 12 bytes, a counter 8
 
 WIDTH = 4096  # counters below the highest that are still accepted out of order
+_MASK = (1 << WIDTH) - 1
 
 
 class Transport(enum.IntEnum):
@@ -102,11 +104,12 @@ class _Run:
         """Return the replay window of a channel, creating it on first use."""
         window = self.windows[channel]
         if window is None:
-            window = self.windows[channel] = ReplayWindow()
+            window = ReplayWindow()
+            self.windows[channel] = window
         return window
 
 
-_NONE: dict[int, _Run] = {}
+_NO_RUNS: dict[int, _Run] = {}
 
 
 class Cipher:
@@ -167,10 +170,10 @@ class Seal:
         self._ciphers = ciphers
         self._wall = wall
         self._runs: dict[str, dict[int, _Run]] = {}  # per sender, by boot ID, oldest first
-        self._kept: dict[str, int] = {}
+        self._current_boot: dict[str, int] = {}  # per sender; see `keep`
         self._versions: dict[str, int] = {}  # protocol version per peer
-        self._own = {key: ciphers(key, sender, boot) for key in self._keys}
-        self._cipher = self._own[self._keys[0]]
+        self._own_ciphers = {key: ciphers(key, sender, boot) for key in self._keys}
+        self._cipher = self._own_ciphers[self._keys[0]]
         self._headers = {
             (version, channel): _header(version, channel, sender)
             for version in VERSIONS
@@ -198,8 +201,10 @@ class Seal:
         if tuple(keys) == self._keys:
             return
         self._keys = tuple(keys)
-        self._own = {key: self._ciphers(key, self._sender, self._boot) for key in self._keys}
-        self._cipher = self._own[self._keys[0]]
+        self._own_ciphers = {
+            key: self._ciphers(key, self._sender, self._boot) for key in self._keys
+        }
+        self._cipher = self._own_ciphers[self._keys[0]]
         for sender, runs in self._runs.items():
             for boot, run in runs.items():
                 run.ciphers = [self._ciphers(key, sender, boot) for key in self._keys]
@@ -219,7 +224,7 @@ class Seal:
         self._counter += 1
         start = self._headers[self.version_for(peer), channel]
         header = start + _BOOT_AND_COUNTER.pack(self._boot, self._counter)
-        cipher = self._own.get(key, self._cipher)
+        cipher = self._own_ciphers.get(key, self._cipher)
         if key and key in self.revoked:
             cipher = self._ciphers(key, self._sender, self._boot)
         return header + cipher.encrypt(header, payload)
@@ -242,31 +247,33 @@ class Seal:
         :raises RevokedKeyPacket: only a revoked key decrypts the packet.
         :raises ReplayedPacket: the packet was already received, or is outside the replay window.
         """
-        named = 3 + packet[2] if len(packet) > 2 else 3
-        end = named + _BOOT_AND_COUNTER.size
-        sender = self._senders[channel].get(packet[:named])
-        if sender is None or len(packet) < end + TAG_SIZE:
+        sender_length = packet[2] if len(packet) >= _FIXED_HEADER else 0
+        sender_end = _FIXED_HEADER + sender_length
+        header_end = sender_end + _BOOT_AND_COUNTER.size
+        sender = self._senders[channel].get(packet[:sender_end])
+        if sender is None or len(packet) < header_end + TAG_SIZE:
             raise _unreadable(packet, channel)
-        boot, counter = _BOOT_AND_COUNTER.unpack_from(packet, named)
+        boot, counter = _BOOT_AND_COUNTER.unpack_from(packet, sender_end)
         if boot == self._boot and sender == self._sender:
             raise ReplayedPacket("(sent by this node itself)")
-        run = self._runs.get(sender, _NONE).get(boot)
+        run = self._runs.get(sender, _NO_RUNS).get(boot)
         ciphers = run.ciphers if run else [self._ciphers(key, sender, boot) for key in self._keys]
-        header = packet[:end]
+        header = packet[:header_end]
         try:
-            payload, key = _open(ciphers, header, packet[end:], sender)
+            payload, key_index = _decrypt(ciphers, header, packet[header_end:], sender)
         except UnauthenticPacket:
             if channel is Transport.UDP:
                 raise
-            former = [self._ciphers(key, sender, boot) for key in self.revoked]
-            payload, key = _open(former, header, packet[end:], sender)
-            raise RevokedKeyPacket(sender, self.revoked[key], payload) from None
+            revoked_ciphers = [self._ciphers(key, sender, boot) for key in self.revoked]
+            payload, key_index = _decrypt(revoked_ciphers, header, packet[header_end:], sender)
+            raise RevokedKeyPacket(sender, self.revoked[key_index], payload) from None
         if run is None:
-            run = self._runs.setdefault(sender, {})[boot] = _Run(ciphers)
+            run = _Run(ciphers)
+            self._runs.setdefault(sender, {})[boot] = run
             self._evict_runs(sender)
         if not run.window(channel).admit(counter):
             raise ReplayedPacket(f"(packet {counter} from {sender})")
-        return Opened(sender, boot, payload, self._keys[key])
+        return Opened(sender, boot, payload, self._keys[key_index])
 
     def set_version(self, peer: str, version: int) -> None:
         """Set the protocol version for `peer`, capped at the newest that this node supports."""
@@ -282,13 +289,14 @@ class Seal:
         An attacker who replays packets of many earlier runs can then evict only the windows of
         earlier runs, whose updates are obsolete.
         """
-        self._kept[sender] = boot
+        self._current_boot[sender] = boot
 
     def _evict_runs(self, sender: str) -> None:
+        """Forget a sender's oldest run, except its current one, if it has too many."""
         runs = self._runs[sender]
         if len(runs) > KEPT_RUNS:
-            kept = self._kept.get(sender)
-            del runs[next(boot for boot in runs if boot != kept)]
+            current = self._current_boot.get(sender)
+            del runs[next(boot for boot in runs if boot != current)]
 
 
 def _header(version: int, channel: Transport, sender: str) -> bytes:
@@ -307,26 +315,31 @@ def _senders(members: tuple[str, ...]) -> tuple[Mapping[bytes, str], ...]:
 
 def _unreadable(packet: bytes, channel: Transport) -> WireError:
     """Return the error for a packet that lacks a complete header from a known member."""
-    if len(packet) < 3:
+    if len(packet) < _FIXED_HEADER:
         return MalformedPacket(f"({len(packet)} bytes)")
-    version, sealed_for, length = packet[:3]
+    version, sealed_for, length = packet[:_FIXED_HEADER]
     if not OLDEST_VERSION <= version <= PROTOCOL_VERSION:
         return UnknownProtocolVersion(
             f"(version {version}; this node supports {OLDEST_VERSION} to {PROTOCOL_VERSION})"
         )
     if sealed_for != channel:
         return MalformedPacket(f"({len(packet)} bytes for channel {sealed_for})")
-    if len(packet) < 3 + length + _BOOT_AND_COUNTER.size + TAG_SIZE:
+    sender_end = _FIXED_HEADER + length
+    if len(packet) < sender_end + _BOOT_AND_COUNTER.size + TAG_SIZE:
         return MalformedPacket(f"(truncated after {len(packet)} bytes)")
-    return UnknownSender(f"({packet[3 : 3 + length].decode(errors='replace')!r})")
+    return UnknownSender(f"({packet[_FIXED_HEADER:sender_end].decode(errors='replace')!r})")
 
 
-def _open(
+def _decrypt(
     ciphers: Sequence[Cipher], header: bytes, sealed: bytes, sender: str
 ) -> tuple[bytes, int]:
-    for key, cipher in enumerate(ciphers):
+    """Return the payload, and the index of the first cipher that authenticates it.
+
+    :raises UnauthenticPacket: none of them does.
+    """
+    for index, cipher in enumerate(ciphers):
         try:
-            return cipher.decrypt(header, sealed), key
+            return cipher.decrypt(header, sealed), index
         except InvalidTag:
             continue
     raise UnauthenticPacket(f"(claims to be from {sender})")
@@ -345,13 +358,14 @@ class ReplayWindow:
         """Record a counter; return whether it is new and not older than the window."""
         ahead = counter - self._highest
         if ahead > 0:
-            self._seen = ((self._seen << ahead) | 1) & _MASK if ahead < WIDTH else 1
+            if ahead < WIDTH:
+                self._seen = ((self._seen << ahead) | 1) & _MASK
+            else:
+                self._seen = 1
             self._highest = counter
             return True
-        if -ahead >= WIDTH or self._seen >> -ahead & 1:
+        behind = -ahead
+        if behind >= WIDTH or (self._seen >> behind) & 1:
             return False
-        self._seen |= 1 << -ahead
+        self._seen |= 1 << behind
         return True
-
-
-_MASK = (1 << WIDTH) - 1

@@ -1,7 +1,8 @@
 """The summary of a configuration for one peer, and the gossiped result of comparing with it (R7).
 
-A summary has names and hashes, but no settings: it cannot be activated. docs/internals/protocol.md
-specifies both encodings.
+A node that runs an outdated configuration fetches a *summary* of the newer one, and compares the
+two to learn which data points are unchanged. A summary has names and hashes, but no settings: it
+cannot be activated. docs/internals/protocol.md specifies both encodings.
 """
 
 from __future__ import annotations
@@ -75,11 +76,14 @@ def changes_fingerprint(changed: Iterable[str]) -> bytes:
 
 def encode_comparisons(fingerprints: Mapping[str, bytes]) -> bytes:
     """Encode the `changes_fingerprint` of each system for `Record.comparisons`."""
-    return b"".join(_crc(name.encode()) + found for name, found in fingerprints.items())
+    return b"".join(_crc(name.encode()) + fingerprint for name, fingerprint in fingerprints.items())
 
 
 def comparison_of(record: Record | None, system: str) -> bytes | None:
-    """Return a member's `changes_fingerprint`, or None unless it may acquire a part of a system."""
+    """Return a member's `changes_fingerprint` of a system, or None if it reports none.
+
+    A member reports one only for a system of which it may acquire a part.
+    """
     if record is None or not record.comparisons:
         return None
     key = _crc(system.encode())
