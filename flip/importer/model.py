@@ -1,4 +1,8 @@
-"""What a converter receives from the command line, and what it produces."""
+"""Defines the options that `flip import` gives a converter, and the result that it gets back.
+
+The converters are `keepalived.conversion` and `vippy`. Their result, a `Conversion`, has the
+settings of the new cluster and the contents of the report.
+"""
 
 from __future__ import annotations
 

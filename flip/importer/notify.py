@@ -1,4 +1,8 @@
-"""Conversion of keepalived's notify scripts to a system's `keepalived_notify` setting."""
+"""Converts keepalived's notify scripts to a system's `keepalived_notify` setting.
+
+The setting is a list of entries. Each has the scripts of one instance or sync group, for the nodes
+on which they are the same and for one user.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,8 @@ from typing import Any
 from flip.config.sections.keepalived_notify import PROGRAMS, SETTING
 
 DIRECTIVES = PROGRAMS  # the directives that `settings` converts
+
+_Programs = tuple[tuple[str, tuple[str, ...]], ...]  # pairs of a directive and its argument list
 
 # The differences to report for a system with notify scripts, as the topic and text of a note.
 DIFFERENCES = (
@@ -65,22 +71,28 @@ def settings(parts: Iterable[Scripts], servers: Iterable[str] = ()) -> dict[str,
 
 def _entries(part: Scripts, all_nodes: set[str]) -> Iterator[dict[str, Any]]:
     """Yield one entry for each user, and each set of nodes that have the same scripts."""
-    by_programs: dict[tuple[str | None, tuple[tuple[str, tuple[str, ...]], ...]], list[str]] = {}
-    for node, commands in part.commands.items():
-        own = part.users.get(node, {})
-        users = {name: own.get(name) for name in PROGRAMS if commands.get(name)}
-        for user in dict.fromkeys(users.values()):
-            programs = tuple((name, tuple(commands[name])) for name in users if users[name] == user)
-            by_programs.setdefault((user, programs), []).append(node)
-    for (user, programs), nodes in by_programs.items():
+    for (user, programs), nodes in _nodes_by_programs(part).items():
         entry: dict[str, Any] = {"name": part.name}
         if part.group:
             entry["type"] = "group"
         if set(nodes) != all_nodes:
             entry["servers"] = nodes
         priorities = {node: part.priorities[node] for node in nodes if node in part.priorities}
-        if priorities and not part.group and "notify" in dict(programs):
+        receives_priority = not part.group and "notify" in dict(programs)
+        if priorities and receives_priority:
             entry["priority"] = priorities
         if user is not None:
             entry["user"] = user
         yield entry | {name: list(words) for name, words in programs}
+
+
+def _nodes_by_programs(part: Scripts) -> dict[tuple[str | None, _Programs], list[str]]:
+    """Return the nodes that run the same programs as the same user; None is flip's user."""
+    nodes: dict[tuple[str | None, _Programs], list[str]] = {}
+    for node, commands in part.commands.items():
+        node_users = part.users.get(node, {})
+        users = {name: node_users.get(name) for name in PROGRAMS if commands.get(name)}
+        for user in dict.fromkeys(users.values()):
+            programs = tuple((name, tuple(commands[name])) for name in users if users[name] == user)
+            nodes.setdefault((user, programs), []).append(node)
+    return nodes

@@ -1,4 +1,4 @@
-"""The text of an import report: what needs action, what will differ, and every directive."""
+"""Formats the report of `flip import`: the actions, the differences, and every directive."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def full(conversion: Conversion) -> str:
     files = [*dict.fromkeys(entry.location.file for entry in conversion.entries)]
     position = {file: at for at, file in enumerate(files)}
     entries = sorted(
-        conversion.entries, key=lambda one: (position[one.location.file], one.location.line)
+        conversion.entries, key=lambda entry: (position[entry.location.file], entry.location.line)
     )
     lines: list[str] = []
-    for file, own in groupby(entries, key=lambda entry: entry.location.file):
-        lines += ("", escape_line(f"Directives in {file}"), *map(_row, own))
+    for file, file_entries in groupby(entries, key=lambda entry: entry.location.file):
+        lines += ("", escape_line(f"Directives in {file}"), *map(_row, file_entries))
     return summary(conversion) + "\n".join(lines) + "\n"
 
 
@@ -69,7 +69,7 @@ def _unsupported(entries: Iterable[ReportEntry]) -> Iterator[ReportNote]:
             by_advice.setdefault(entry.detail, []).append(entry)
     for advice, group in by_advice.items():
         names = [*dict.fromkeys(" ".join(entry.directive.split()) for entry in group)]
-        topic = ", ".join(names[:MOST_NAMED]) + (", ..." if names[MOST_NAMED:] else "")
+        topic = ", ".join(names[:MOST_NAMED]) + (", ..." if len(names) > MOST_NAMED else "")
         yield ReportNote(f"unsupported: {topic}", advice, tuple(entry.location for entry in group))
 
 
@@ -78,19 +78,24 @@ def merged(notes: Iterable[ReportNote]) -> list[ReportNote]:
     locations: dict[tuple[str, str], list[Location]] = {}
     for note in notes:
         locations.setdefault((note.topic, note.text), []).extend(note.locations)
-    return [ReportNote(topic, text, tuple(found)) for (topic, text), found in locations.items()]
+    return [
+        ReportNote(topic, text, tuple(combined)) for (topic, text), combined in locations.items()
+    ]
 
 
 def heading(note: ReportNote) -> str:
     """Return the topic of a note, followed by its files and lines."""
     places = "; ".join(
-        f"{file}:{', '.join(str(one.line) for one in own)}"
-        for file, own in groupby(sorted({*note.locations}), key=lambda one: one.file)
+        f"{file}:{', '.join(str(location.line) for location in locations)}"
+        for file, locations in groupby(
+            sorted({*note.locations}), key=lambda location: location.file
+        )
     )
     return note.topic + (f" ({places})" if places else "")
 
 
 def _paragraph(lead: str, note: ReportNote, width: int) -> Iterator[str]:
+    """Yield the wrapped lines of a note's heading, which follows `lead`, and of its text."""
     title = heading(note)
     indent = " " * len(lead)
     for text, start in ((title[:1].upper() + title[1:], lead), (note.text, indent)):

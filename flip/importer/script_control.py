@@ -1,4 +1,10 @@
-"""What a pipeline of a script does to keepalived itself, going by its words."""
+"""Recognizes from its words whether a shell pipeline stops, starts or tests keepalived itself.
+
+Many check scripts cause a failover by stopping keepalived, which has no effect under flip.
+`script_review` first asks whether a pipeline `concerns` keepalived, and then for its `verb`. Both
+are heuristics. A *message* is an argument that is only logged or sent, such as "stopping
+keepalived"; messages are ignored.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +16,7 @@ from flip.importer import shell
 from flip.importer.shell import SimpleCommand
 
 _VARIABLE = re.compile(r"\$\{?(\w+)")
+# keepalived's program, unit or PID file, or the parent process of a script.
 _NAME = re.compile(
     r"(?:(?<![\w.-])|(?<=:-))(?:(?:rc)?\[?k\]?eepalived?(?:\.service|\.pid)?|vrrp\.pid)(?![\w/.-])"
     r"|\$\{?PPID"
@@ -17,13 +24,16 @@ _NAME = re.compile(
 _RELATED = re.compile(r"[\w-]*keepalived[\w@-]*")  # such as a container that is named after it
 _PATTERN = re.compile(r"[*^.]*\[?k\]?eep(?:al?i?v?)?(?:\.?[*+])?")  # the beginning of the name
 _SEARCHERS = re.compile(r"[efp]?grep|pkill|killall|systemctl")
+# Programs whose arguments with spaces are commands or patterns, not messages.
 _TAKES_COMMAND = re.compile(r"[efp]?grep|awk|pkill|eval|trap|flock|runuser|ssh|su|sudo")
 _SIGNALLERS = ("kill", "pkill", "killall", "killproc")
 _TESTERS = ("pgrep", "pidof", "ps", "systemctl", "service")
+# Programs that can stop or start a service.
 _CONTROLLER = re.compile(
     r"(?<![\w-])(?:p?kill(?:all|proc)?|systemctl|(?:rc-)?service|init\.d|invoke-rc\.d|docker|podman"
     r"|supervisorctl|monit)(?![\w-])"
 )
+# A signal that does not end keepalived: one that only tests it or makes it print, or a reload.
 _SIGNAL = re.compile(
     r"(?<!\S)(?:-|-[sn] *|--signal[= ])(?:SIG)?(?:(?P<tests>0|1[02]|USR[12]|\$\(.*signum\S*)|1|HUP)"
     r"(?![\w-])"
@@ -34,11 +44,12 @@ _VERBS = {
     "starts": re.compile(r"(?<![\w-])(?:--)?start(?![\w-])"),
     "stops": re.compile(r"(?<![\w-])(?:(?:--|force-|cond)?stop|--now)(?![\w-])"),
 }
+# A command that runs keepalived directly, and the options with which that exits at once.
 _DAEMON = re.compile(r"(?:(?:sudo|nohup|exec) )*(?:\S*/s?bin/)?keepalived(?: -.*)?")
 _ONLY_PRINTS = re.compile(r" (?:-[tvh]|--(?:config-test|version|help|signum))")
 _SINKS = ("logger", "mail", "mailx", "curl", "tee")  # their arguments reach no other command
 _PRINTERS = ("echo", "printf")
-_RUN_INPUT = (*shell.SHELLS, "at", "batch", "xargs")
+_RUN_INPUT = (*shell.SHELLS, "at", "batch", "xargs")  # they run what is piped to them
 
 
 def is_named(text: str) -> bool:
@@ -53,7 +64,8 @@ def concerns(commands: Sequence[SimpleCommand], variables: Container[str]) -> bo
     """
     for command in commands:
         words = _without_messages(command)
-        if command.name in _SINKS or (command.name.endswith("grep") and "-v" in words):
+        excludes_matches = command.name.endswith("grep") and "-v" in words
+        if command.name in _SINKS or excludes_matches:
             continue
         text = " ".join(words)
         if is_named(text) or any(name in variables for name in _VARIABLE.findall(text)):
@@ -65,27 +77,35 @@ def concerns(commands: Sequence[SimpleCommand], variables: Container[str]) -> bo
 
 
 def verb(commands: Sequence[SimpleCommand], *, is_shell: bool = True) -> str | None:
-    """Return "stops", "starts", "restarts" or "tests" for commands that concern keepalived."""
+    """Return "stops", "starts", "restarts" or "tests" for commands that concern keepalived.
+
+    Return None if they do none of these.
+
+    :param is_shell: False for a script in a different language, in which only the lines that name a
+        program such as systemctl count.
+    """
     lines = [*_command_lines(commands, is_shell)]
-    for line in filter(_KILLS.search, lines):
-        signal = _SIGNAL.search(line)
-        return "stops" if signal is None else "tests" if signal["tests"] else "restarts"
+    if kill := next(filter(_KILLS.search, lines), None):
+        signal = _SIGNAL.search(kill)
+        if signal is None:
+            return "stops"
+        return "tests" if signal["tests"] else "restarts"
     if any(_DAEMON.fullmatch(line) and not _ONLY_PRINTS.search(line) for line in lines):
         return "starts"
     for name, pattern in _VERBS.items():
         if any(map(pattern.search, lines)):
             return name
-    return "tests" if any(one.name in _TESTERS for one in commands) else None
+    return "tests" if any(command.name in _TESTERS for command in commands) else None
 
 
 def _command_lines(commands: Sequence[SimpleCommand], is_shell: bool) -> Iterator[str]:
     """Yield the commands as text, without the messages among their arguments."""
-    runs_input = any(one.name in _RUN_INPUT for one in commands)
-    for one in commands:
-        is_message = one.name in _SINKS or (one.name in _PRINTERS and not runs_input)
-        if is_message or one.name in shell.DECLARATIONS or shell.inline_script(one.words):
+    runs_input = any(command.name in _RUN_INPUT for command in commands)
+    for command in commands:
+        is_message = command.name in _SINKS or (command.name in _PRINTERS and not runs_input)
+        if is_message or command.name in shell.DECLARATIONS or shell.inline_script(command.words):
             continue
-        line = " ".join(_without_messages(one))
+        line = " ".join(_without_messages(command))
         if is_shell or _CONTROLLER.search(line):
             yield line
 
@@ -103,12 +123,15 @@ def _without_messages(command: SimpleCommand) -> list[str]:
 
 def may_concern(commands: Sequence[SimpleCommand]) -> bool:
     """Return whether commands name keepalived, or something that is named after it."""
-    words = (word for one in commands if one.name not in _SINKS for word in one.words)
+    words = (word for command in commands if command.name not in _SINKS for word in command.words)
     return concerns(commands, ()) or any(map(_RELATED.fullmatch, words))
 
 
 def is_quotable(commands: Sequence[SimpleCommand]) -> bool:
     """Return whether commands use only programs that take no password as an argument."""
     plain = (*_SIGNALLERS, *_TESTERS, "keepalived", "cat", "grep", "awk", "cut", "xargs")
-    programs = (one.words[one.name == "sudo" :][:1] for one in commands)
-    return all(os.path.basename(word) in plain for program in programs for word in program)
+    for command in commands:
+        words = command.words[1:] if command.name == "sudo" else command.words
+        if words and os.path.basename(words[0]) not in plain:
+            return False
+    return True

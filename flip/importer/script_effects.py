@@ -1,4 +1,14 @@
-"""What a script does besides exiting, as far as its text on this host shows. It blocks."""
+"""Works out what a script does besides exiting, from its text on this host.
+
+`effects` reads a command and the scripts that it calls, without running them. It finds what will
+fail as flip's user in flip's sandbox, and which statements may change something. The import and the
+cutover use that to decide whether flip can run a script in keepalived's place. The analysis is a
+heuristic, and blocks while it reads files.
+
+A *reader* is a command that any user can run and that changes nothing. A *wrapper*, such as `sudo`
+or `timeout`, only runs the command that follows it. `at` is the position of a statement in its
+script.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +17,7 @@ import pwd
 import re
 import shlex
 import shutil
+import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -54,7 +65,7 @@ _PROGRAM = re.compile(r"[\w./+-]+")  # other words may be data, such as a token 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Source:
-    """The text of a script.
+    """A script or command line, with its parsed statements.
 
     :ivar path: None for a command line.
     :ivar around: the innermost compound command around each statement.
@@ -131,26 +142,31 @@ class _Reader:
     def read(self, path: str | None, text: str, variables: dict[str, str]) -> Source | None:
         """Read a script unless it has been read; return None if there are too many."""
         sources = self.found.sources
-        if known := next((one for one in sources if (one.path, one.text) == (path, text)), None):
-            return known
+        for source in sources:
+            if source.path == path and source.text == text:
+                return source
         if len(sources) == MAX_SOURCES:
             self.found.unknown.append(path or "sh")
             return None
         code = shell.statements(text)
-        sources.append(source := Source(path, text, code, *shell.compounds(code)))
+        around, functions = shell.compounds(code)
+        source = Source(path, text, code, around, functions)
+        sources.append(source)
         if not source.is_shell:
             self.found.unknown.append(path or "sh")
         self._functions.update(source.functions)
         for at, statement in enumerate(source.statements):
-            source.commands.append([_expanded(one, variables) for one in statement.commands()])
-            _assign(statement, source.commands[at][0], variables)
-            for command in source.commands[at]:
+            commands = [_expanded(command, variables) for command in statement.commands()]
+            source.commands.append(commands)
+            _assign(statement, commands[0], variables)
+            for command in commands:
                 self._examine(source, at, command, variables)
         return source
 
     def _examine(
         self, source: Source, at: int, command: SimpleCommand, variables: dict[str, str]
     ) -> None:
+        """Record the effects of one command of a statement."""
         place = source.place(source.statements[at])
         privileged = self.found.privileged
         privileged += (f"{place} {problem}" for problem in _file_problems(command))
@@ -162,12 +178,13 @@ class _Reader:
         elif not words or _is_reader(words):
             is_passive = _only_looks(wrappers, words)
         elif _is_privileged(words):
-            if not script_control.is_named(" ".join(words)):  # those are `mentions`
+            if not script_control.is_named(" ".join(words)):  # `script_review` reports those
                 privileged.append(f"{place} runs {_shown(words)}")
             is_passive = _only_looks(wrappers, words)
         else:
             is_passive = self._call(source, at, wrappers, words, variables)
-        if not (is_passive and all(map(_LOG.search, command.outputs))):
+        writes_only_logs = all(map(_LOG.search, command.outputs))
+        if not (is_passive and writes_only_logs):
             self.found.active.append((source, at))
 
     def _call(
@@ -198,7 +215,8 @@ class _Reader:
         """
         path = _locate(caller, program)
         found = self.found
-        if path and (reason := why_closed(path, os.R_OK | (os.X_OK if is_run else 0))):
+        access = os.R_OK | os.X_OK if is_run else os.R_OK
+        if path and (reason := why_closed(path, access)):
             found.closed.append(f"it cannot run {path}, because {reason}")
         if path and os.path.isfile(path) and os.access(path, os.R_OK):
             try:
@@ -214,12 +232,15 @@ class _Reader:
 
 def _shown(words: Sequence[str]) -> str:
     """Return the start of a command for a message; only its program if a password may follow."""
-    has_options = words and os.path.basename(words[0]) in ("ss", "netstat", "docker", "podman")
-    is_quotable = script_control.is_quotable([SimpleCommand(tuple(words))])
-    return " ".join(words[: 3 if is_quotable else 2 if has_options else 1])
+    if script_control.is_quotable([SimpleCommand(tuple(words))]):
+        return " ".join(words[:3])
+    if words and os.path.basename(words[0]) in ("ss", "netstat", "docker", "podman"):
+        return " ".join(words[:2])  # with its options or subcommand
+    return " ".join(words[:1])
 
 
 def _expanded(command: SimpleCommand, variables: Mapping[str, str]) -> SimpleCommand:
+    """Return a command with the known variables replaced, and without an account to run as."""
     words = [shell.expanded(word, variables) for word in command.words]
     if words and words[0] != command.words[0]:  # a variable can hold a whole command
         words[:1] = words[0].split()
@@ -233,7 +254,8 @@ def _without_account(words: list[str]) -> list[str]:
     if not words or os.path.basename(words[0]) not in ("sudo", "su", "runuser"):
         return words
     if os.path.basename(words[0]) != "sudo" and "-c" in words and "-u" not in words:
-        return [words[0], *words[words.index("-c") :][:2]]
+        at = words.index("-c")
+        return [words[0], *words[at : at + 2]]
     at = 1
     while at < len(words) and words[at].startswith("-"):
         at += 2 if words[at] in ("-u", "-g", "--user", "--group") else 1
@@ -242,21 +264,21 @@ def _without_account(words: list[str]) -> list[str]:
 
 def _assign(statement: Statement, first: SimpleCommand, variables: dict[str, str]) -> None:
     """Record a statement that assigns a constant, and forget a variable that gets anything else."""
-    if first.name in shell.DECLARATIONS and (
-        assignment := shell.ASSIGNMENT.fullmatch(statement.text)
-    ):
-        name, value = assignment.groups()
-        if "$(" in value or "`" in value:
-            variables.pop(name, None)
-        else:
-            variables[name] = shell.expanded(shell.unquoted(value), variables)
+    assignment = shell.ASSIGNMENT.fullmatch(statement.text)
+    if assignment is None or first.name not in shell.DECLARATIONS:
+        return
+    name, value = assignment.groups()
+    if "$(" in value or "`" in value:
+        variables.pop(name, None)
+    else:
+        variables[name] = shell.expanded(shell.unquoted(value), variables)
 
 
 def _unwrapped(words: Sequence[str]) -> tuple[list[str], Sequence[str]]:
     """Split a command into the names of the programs that only run another, and the rest."""
     wrappers = []
     at = 0
-    for at, word in enumerate([*words, ""]):
+    for at, word in enumerate([*words, ""]):  # "" ends the loop if all words are wrappers
         if shell.inline_script(words[at : at + 3]) is not None:
             break
         if _WRAPPERS.fullmatch(name := os.path.basename(word)):
@@ -267,6 +289,7 @@ def _unwrapped(words: Sequence[str]) -> tuple[list[str], Sequence[str]]:
 
 
 def _is_service(words: Sequence[str]) -> bool:
+    """Return whether a command is systemctl, service or an init script."""
     return os.path.basename(words[0]) in ("systemctl", "service") or "/init.d/" in words[0]
 
 
@@ -316,6 +339,7 @@ def _file_problems(command: SimpleCommand) -> Iterator[str]:
 
 
 def _access(program: str, path: str) -> int:
+    """Return the permission that a program needs on a file among its arguments."""
     if program in ("[", "[[", "test"):
         return os.F_OK
     with suppress(OSError):
@@ -339,18 +363,26 @@ def _locate(caller: Source, program: str) -> str | None:
 def why_closed(path: str, access: int = os.R_OK | os.X_OK) -> str | None:
     """Return why the modes on this host keep flip's user from an existing file, or None."""
     try:
-        uid, gid = pwd.getpwnam(ACCOUNT)[2:4]
+        account = pwd.getpwnam(ACCOUNT)
+        uid = account.pw_uid
+        gid = account.pw_gid
     except KeyError:
-        uid = gid = -1
-    try:
+        uid = gid = -1  # the account will own nothing
+    with suppress(OSError, ValueError):
         real = Path(os.path.realpath(path))
         for part in (*reversed(real.parents), real):
-            found = part.stat()
+            status = part.stat()
             wanted = access if part == real else os.X_OK
-            shift = 6 if found.st_uid == uid else 3 if found.st_gid == gid else 0
-            if found.st_mode >> shift & wanted != wanted:
+            if _permissions(status, uid, gid) & wanted != wanted:
                 subject = "its mode" if part == real else f"the mode of {part}"
-                return f"{subject} is {found.st_mode & 0o777:o}"
-    except (OSError, ValueError):
-        pass
+                return f"{subject} is {status.st_mode & 0o777:o}"
     return None
+
+
+def _permissions(status: os.stat_result, uid: int, gid: int) -> int:
+    """Return the bits of a file's mode that apply to a user, as `R_OK`, `W_OK` and `X_OK`."""
+    if status.st_uid == uid:
+        return (status.st_mode & stat.S_IRWXU) >> 6
+    if status.st_gid == gid:
+        return (status.st_mode & stat.S_IRWXG) >> 3
+    return status.st_mode & stat.S_IRWXO

@@ -1,4 +1,14 @@
-"""Whether a script relies on keepalived, and what must change in it for flip. It blocks."""
+"""Finds where a script relies on keepalived, and says what must change in it for flip.
+
+flip sees only the exit status of a check. A check that stops keepalived must therefore also exit
+with a status other than 0, and that status must reach flip through every subshell and calling
+script. No script may start keepalived. The import and the cutover refuse scripts that break these
+rules.
+
+A *mention* is a statement that stops, starts or tests keepalived. It has a *guard* if `GUARD`
+precedes it, which makes the script exit there under flip only. `at` is the position of a statement
+in its script. The functions that take `argv` block while they read files.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +16,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
+from typing import NamedTuple
 
 from flip.importer import script_control, shell
 from flip.importer.model import ReportNote
@@ -34,6 +45,7 @@ _UNJUDGED = ReportNote(
 _NEAR = 20  # statements within which an exit belongs to a command
 _LONGEST_FUNCTION = 100  # statements that are searched for the use of an argument
 _PARAMETER = re.compile(r"\$\{?[1-9@*]")
+# Other ways to give a variable a value: `for NAME in`, `read NAME`, and `NAME =` outside a shell.
 _BINDING = re.compile(r"^for (\w+) in |(?<![\w-])read (?:-\w+ )*(\w+)|^(\w+) =")
 _EXIT = r"exit[ (]+(-?[0-9]{1,18})"
 _EXITS = re.compile(rf"(?:sys\.)?{_EXIT}")
@@ -88,14 +100,16 @@ class Mention:
                 " the environment has FLIP_NODE"
             )
         new = f"{{ {GUARD} {status}; {self.text}; }}"
-        if statement is source.statements[-1] and source.statements[-2:][0].end == "&&":
+        statements = source.statements
+        previous = statements[-2] if len(statements) > 1 else statement
+        if statement is statements[-1] and previous.end == "&&":
             new += "; exit 0"  # or it would fail while the service is healthy
         return f"On every node, replace that command at {place} with: {new}"
 
 
 def mentions(found: Effects) -> Iterator[Mention]:
     """Yield the statements that control or test keepalived, by name or through a variable."""
-    variables: set[str] = set()
+    variables: set[str] = set()  # those whose value names keepalived or its process
     functions = {
         name: _with_parameters(source, body)
         for source in found.sources
@@ -104,20 +118,33 @@ def mentions(found: Effects) -> Iterator[Mention]:
     for source in found.sources:
         code = source.statements
         for at, (statement, commands) in enumerate(zip(code, source.commands, strict=True)):
-            text = statement.text
-            if binding := shell.ASSIGNMENT.match(text) or _BINDING.search(text):
-                value = [] if "$(" in text or "`" in text else [SimpleCommand(tuple(text.split()))]
-                if script_control.concerns([*commands, *value], variables):
-                    variables.add(next(filter(None, binding.groups())))
+            if variable := _bound_to_keepalived(statement, commands, variables):
+                variables.add(variable)
             if verb := _verb(commands, variables, functions, is_shell=source.is_shell):
-                yield Mention(
-                    source, at, verb, guard_status(code, at), _fails(code[at : at + _NEAR])
-                )
+                guard = guard_status(code, at)
+                yield Mention(source, at, verb, guard, fails=_fails(code[at : at + _NEAR]))
+
+
+def _bound_to_keepalived(
+    statement: Statement, commands: Sequence[SimpleCommand], variables: set[str]
+) -> str | None:
+    """Return the variable to which a statement gives a value that concerns keepalived, if any."""
+    text = statement.text
+    binding = shell.ASSIGNMENT.match(text) or _BINDING.search(text)
+    if binding is None:
+        return None
+    sources_of_value = [*commands]
+    has_substitution = "$(" in text or "`" in text
+    if not has_substitution:  # `commands` omits the words of an assignment
+        sources_of_value.append(SimpleCommand(tuple(text.split())))
+    if not script_control.concerns(sources_of_value, variables):
+        return None
+    return next(name for name in binding.groups() if name)
 
 
 def guard_status(code: Sequence[Statement], at: int) -> int | None:
     """Return the status with which a script exits under flip just before a statement, or None."""
-    before = [one.text for one in code[max(at - _NEAR, 0) : at] if one.text]
+    before = [statement.text for statement in code[max(at - _NEAR, 0) : at] if statement.text]
     return _status(_GUARDED.search(" ".join(before[-2:])))
 
 
@@ -134,16 +161,21 @@ def _verb(
     is_shell: bool = True,
 ) -> str | None:
     """Return what a pipeline does to keepalived. A function is followed with its arguments."""
-    own = [one for one in commands if one.name not in functions]
+    programs = [command for command in commands if command.name not in functions]
+    calls = [command for command in commands if command.name in functions]
     verbs = []
-    if script_control.concerns(own, variables):
-        verbs.append(script_control.verb(own, is_shell=is_shell))
-    for call in (one for one in commands if one.name in functions):
-        for inner in functions[call.name]:
-            bound = _verb([_called(one, call) for one in inner], variables, {})
-            if bound and bound != _verb(inner, variables, {}):  # or it is a mention itself
-                verbs.append(bound)
-    return min(filter(None, verbs), key="tests".__eq__, default=None)
+    if script_control.concerns(programs, variables):
+        verbs.append(script_control.verb(programs, is_shell=is_shell))
+    for call in calls:
+        for pipeline in functions[call.name]:
+            verb = _verb([_called(command, call) for command in pipeline], variables, {})
+            # If the arguments make no difference, the pipeline is a mention itself.
+            if verb and verb != _verb(pipeline, variables, {}):
+                verbs.append(verb)
+    for verb in verbs:
+        if verb and verb != "tests":
+            return verb
+    return "tests" if "tests" in verbs else None
 
 
 def _with_parameters(source: Source, body: Compound) -> list[list[SimpleCommand]]:
@@ -152,7 +184,7 @@ def _with_parameters(source: Source, body: Compound) -> list[list[SimpleCommand]
     return [
         commands
         for commands in source.commands[body.start : end + 1]
-        if any(_PARAMETER.search(word) for one in commands for word in one.words)
+        if any(_PARAMETER.search(word) for command in commands for word in command.words)
     ]
 
 
@@ -168,7 +200,8 @@ def _called(command: SimpleCommand, call: SimpleCommand) -> SimpleCommand:
 def _fails(code: Sequence[Statement]) -> bool:
     """Return whether the first statement always leads to an `exit` with a status other than 0."""
     for last, following in pairwise(code):
-        if last.end != ";" or {*following.keywords} - {"fi"}:
+        is_unconditional = last.end == ";" and {*following.keywords} <= {"fi"}
+        if not is_unconditional:
             return False
         if _JUMPS.match(following.text):
             return bool(_status(_EXITS.match(following.text)))
@@ -187,14 +220,30 @@ def _passes_on(code: Sequence[Statement], at: int, keywords: tuple[str, ...]) ->
     if statement.is_piped:
         return False
     if statement.end == "||" or keywords[-2:] == ("if", "!"):
-        keeps = statement.end == "||" and rest and _KEEPS_STATUS.fullmatch(rest[0].text)
-        return bool(keeps or (rest and _status(_EXITS.match(rest[0].text))) or _fails(rest))
-    for last, following in pairwise([statement, *rest]):
-        if last.end not in (";", ";;") or {*following.keywords} - {"fi", "esac", "}"}:
+        return _handler_fails(statement, rest)
+    return _status_is_last(statement, rest)
+
+
+def _handler_fails(statement: Statement, handler: Sequence[Statement]) -> bool:
+    """Return whether the statements after `STATEMENT ||` or `if ! STATEMENT` exit with failure."""
+    if not handler:
+        return False
+    first = handler[0].text
+    if statement.end == "||" and _KEEPS_STATUS.fullmatch(first):
+        return True
+    return bool(_status(_EXITS.match(first))) or _fails(handler)
+
+
+def _status_is_last(statement: Statement, rest: Sequence[Statement]) -> bool:
+    """Return whether the script or subshell ends with the status of a statement."""
+    code = [statement, *rest]
+    for last, following in pairwise(code):
+        only_closes_blocks = {*following.keywords} <= {"fi", "esac", "}"}
+        if last.end not in (";", ";;") or not only_closes_blocks:
             return following.keywords == (")",)
         if following.text:
             return _KEEPS_STATUS.fullmatch(following.text) is not None
-    return (rest or [statement])[-1].end != "&"
+    return code[-1].end != "&"
 
 
 def _ignoring_statements(
@@ -206,32 +255,51 @@ def _ignoring_statements(
     """
     pending = [(source, source.around[at] if source.is_shell else None)]
     while pending:
-        source, inner = pending.pop()
-        if (inner or source) in seen:
+        source, compound = pending.pop()
+        scope = compound or source
+        if scope in seen:
             continue
-        seen.add(inner or source)
-        code = source.statements
-        # Each way out: its script and position, whether it passes the status on, and what follows.
-        exits: list[tuple[Source, int, bool, Compound | None]] = []
-        if inner is None:
-            for caller, call in source.callers:
-                keywords = caller.statements[call].keywords
-                passes = not caller.is_shell or _passes_on(caller.statements, call, keywords)
-                exits.append((caller, call, passes, caller.around[call]))
-        elif inner.function:
-            for call, commands in enumerate(source.commands):
-                if any(one.name == inner.function for one in commands):
-                    forks = code[call].is_piped or code[call].end == "&"
-                    exits.append((source, call, not forks, source.around[call]))
-        else:
-            end = inner.end or inner.start
-            passes = not inner.forks or _passes_on(code, end, inner.keywords)
-            exits.append((source, end, passes, inner.parent))
-        for script, position, passes, outer in exits:
-            if passes:
-                pending.append((script, outer))
+        seen.add(scope)
+        for way_out in _ways_out(source, compound):
+            if way_out.passes_status:
+                pending.append((way_out.source, way_out.around))
             else:
-                yield script, position
+                yield way_out.source, way_out.at
+
+
+class _WayOut(NamedTuple):
+    """A statement that an `exit` reaches next: a call, or the end of a compound command.
+
+    :ivar passes_status: whether the failure continues outwards from there.
+    :ivar around: the compound command around that statement; None for the whole script.
+    """
+
+    source: Source
+    at: int
+    passes_status: bool
+    around: Compound | None
+
+
+def _ways_out(source: Source, compound: Compound | None) -> Iterator[_WayOut]:
+    """Yield the ways in which an `exit` leaves a compound command, or the script if None."""
+    code = source.statements
+    if compound is None:
+        for caller, call in source.callers:
+            keywords = caller.statements[call].keywords
+            passes = not caller.is_shell or _passes_on(caller.statements, call, keywords)
+            yield _WayOut(caller, call, passes, caller.around[call])
+    elif compound.function:
+        for call, commands in enumerate(source.commands):
+            if any(command.name == compound.function for command in commands):
+                yield _WayOut(source, call, not _forks(code[call]), source.around[call])
+    else:
+        end = compound.end or compound.start
+        passes = not compound.forks or _passes_on(code, end, compound.keywords)
+        yield _WayOut(source, end, passes, compound.parent)
+
+
+def _forks(statement: Statement) -> bool:
+    return statement.is_piped or statement.end == "&"
 
 
 def causes_failover(found: Effects) -> bool:
@@ -246,24 +314,33 @@ def lost_failovers(argv: Sequence[str]) -> list[Obstacle]:
     never start keepalived, which would claim the VIPs.
     """
     seen: set[Source | Compound] = set()
-    return [*dict.fromkeys(it for one in mentions(effects(argv)) for it in _obstacles(one, seen))]
+    obstacles: list[Obstacle] = []
+    for mention in mentions(effects(argv)):
+        obstacles += _obstacles(mention, seen)
+    return [*dict.fromkeys(obstacles)]
 
 
 def unwanted_starts(argv: Sequence[str]) -> list[Obstacle]:
     """Return the places at which a notify script would start keepalived beside flip."""
-    starts = (one for one in mentions(effects(argv)) if one.verb in ("starts", "restarts"))
-    return [_unwanted_start(one) for one in starts if one.guard is None]
+    return [
+        _unwanted_start(mention)
+        for mention in mentions(effects(argv))
+        if mention.verb in ("starts", "restarts") and mention.guard is None
+    ]
 
 
 def remarks(found: Effects, *, notifies: bool) -> Iterator[ReportNote]:
-    """Yield a note for each statement that the user must review."""
+    """Yield a note for each statement that the user must review.
+
+    :param notifies: whether the script is a notify script, and not a check.
+    """
     judged = set()
-    for one in mentions(found):
-        judged.add((one.source, one.at))
-        if one.verb == "tests":
-            yield _note(_TESTS, one.source, one.at)
-        elif one.verb == "stops" and notifies:
-            yield _note(_STOPS, one.source, one.at)
+    for mention in mentions(found):
+        judged.add((mention.source, mention.at))
+        if mention.verb == "tests":
+            yield _note(_TESTS, mention.source, mention.at)
+        elif mention.verb == "stops" and notifies:
+            yield _note(_STOPS, mention.source, mention.at)
     for source, at in found.active:
         if (source, at) in judged or guard_status(source.statements, at) is not None:
             continue
@@ -281,28 +358,31 @@ def _note(note: ReportNote, source: Source, at: int) -> ReportNote:
     return replace(note, locations=(location,) if location else ())
 
 
-def _unwanted_start(one: Mention) -> Obstacle:
-    problem = f"{one.place} {one.verb} keepalived, which would claim the VIPs beside flip"
-    return Obstacle(one.source.location(one.statement), f"{problem}. {one.remedy(0)}")
+def _unwanted_start(mention: Mention) -> Obstacle:
+    problem = f"{mention.place} {mention.verb} keepalived, which would claim the VIPs beside flip"
+    return Obstacle(mention.source.location(mention.statement), f"{problem}. {mention.remedy(0)}")
 
 
-def _obstacles(one: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
-    subject = f"{one.place} {one.verb} keepalived ({one.text})"
+def _obstacles(mention: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
+    """Yield what must change so that a mention in a check has the right effect under flip."""
+    subject = f"{mention.place} {mention.verb} keepalived ({mention.text})"
     rule = f"{subject}, but flip fails over only if the script exits with a status other than 0"
-    if one.verb == "starts" and one.guard is None:
-        yield _unwanted_start(one)
-    elif one.verb not in ("stops", "restarts"):
+    if mention.verb == "starts" and mention.guard is None:
+        yield _unwanted_start(mention)
+    elif mention.verb not in ("stops", "restarts"):
         return
-    elif one.guard or (one.fails and one.verb == "stops"):
-        for source, at in _ignoring_statements(one.source, one.at, seen):
+    elif mention.guard or (mention.fails and mention.verb == "stops"):
+        for source, at in _ignoring_statements(mention.source, mention.at, seen):
             statement = source.statements[at]
-            forks = statement.is_piped or statement.end == "&"
+            first_step = "remove the pipe or & and " if _forks(statement) else ""
             yield Obstacle(
                 source.location(statement),
                 f"{rule}, and {source.place(statement)} ignores that status. On every node,"
-                f" {'remove the pipe or & and ' * forks}follow the command or subshell there"
+                f" {first_step}follow the command or subshell there"
                 " directly with: || exit 1",
             )
     else:
-        problem = f"{rule}, and it must exit with 0 while the service is healthy. {one.remedy(1)}"
-        yield Obstacle(one.source.location(one.statement), problem)
+        problem = (
+            f"{rule}, and it must exit with 0 while the service is healthy. {mention.remedy(1)}"
+        )
+        yield Obstacle(mention.source.location(mention.statement), problem)

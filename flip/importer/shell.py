@@ -1,4 +1,9 @@
-"""A rough reading of shell scripts, line by line. Nothing is executed, and no text is an error."""
+"""Splits shell scripts roughly into statements and commands, for the analysis of their effects.
+
+Nothing is executed, and no text is an error. `statements` splits a script into pipelines, line by
+line; `Statement.commands` splits a pipeline into its commands; and `compounds` finds the subshells,
+loops and functions around the statements.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +20,7 @@ DECLARATIONS = ("", "export", "local", "readonly", "declare", "typeset")  # name
 _PARENTHESES = r"\((?>(?:[^()]++|\((?>(?:[^()]++|\([^()]*+\))*)\))*)\)"
 _SUBSTITUTION = rf"\${_PARENTHESES}|`[^`]*+`"
 _QUOTED = rf"""\\.|'[^']*+'|"(?>(?:\\.|{_SUBSTITUTION}|[^"])*)"|{_SUBSTITUTION}"""
+# The reserved words in front of a pipeline, the pipeline, and the operator or comment behind it.
 _STATEMENT = re.compile(
     r"\s*+(?P<keywords>(?>(?:(?:if|then|elif|else|fi|while|until|do|done|esac|[{}!])(?![^\s;])\s*+"
     r"|case\s++\S++\s++in\b\s*+|[\w*|\"'-]++\)\s*+|\((?!\()\s*+"
@@ -22,7 +28,9 @@ _STATEMENT = re.compile(
     rf"(?P<text>(?>(?:{_QUOTED}|[<>]&|&>|\|(?!\|)|(?<=\S)#|[^;&|#])*))"
     r"(?P<end>;;|&&|\|\||[;&]|#.*|$)"
 )
+# The text before and after the first ) that closes nothing in the text itself.
 _SUBSHELL_END = re.compile(rf"((?>(?:{_QUOTED}|{_PARENTHESES}|[^)])*))\)(.*)")
+# A line that opens a here-document; the group is its delimiter.
 _HERE_DOCUMENT = re.compile(
     rf"""(?>(?:{_QUOTED}|<<<|[^<#]|<(?!<))*)<<-?\s*+["'\\]?([A-Za-z_]\w*)"""
 )
@@ -33,7 +41,7 @@ _WORD = re.compile(rf"\||[0-9&]?>[>&]?|(?>(?:{_QUOTED}|[^\s|>])+)")
 _QUOTES = re.compile(r"""\\(.)|'([^']*)'|"((?>(?:\\.|[^"\\])*))["]""")
 _SUBSTITUTIONS = re.compile(rf"'[^']*+'|({_SUBSTITUTION})")
 _REDIRECTION = re.compile(r"[0-9&]?>[>&]?")
-_SILENT = re.compile(r"/dev/(?:null|stdout|stderr|tcp/.*)|[0-9-]")
+_SILENT = re.compile(r"/dev/(?:null|stdout|stderr|tcp/.*)|[0-9-]")  # targets that are no files
 _CLOSERS = {"(": ")", "{": "}", "if": "fi", "do": "done", "case": "esac"}
 ASSIGNMENT = re.compile(
     rf"(?:(?:{'|'.join(DECLARATIONS[1:])})\s+(?:-\w+\s+)?)?(\w+)=(.*)", re.DOTALL
@@ -92,9 +100,9 @@ class Statement:
             elif words or not ASSIGNMENT.match(token):
                 words.append(unquoted(token))
         yield SimpleCommand(tuple(words), tuple(outputs))
-        for found in filter(None, _SUBSTITUTIONS.findall(self.text)):
-            if not found.startswith("$(("):
-                for inner in statements(found.removeprefix("$")[1:-1]):
+        for substitution in filter(None, _SUBSTITUTIONS.findall(self.text)):
+            if not substitution.startswith("$(("):
+                for inner in statements(substitution.removeprefix("$")[1:-1]):
                     yield from inner.commands()
 
 
@@ -119,24 +127,25 @@ class Compound:
 
 def unquoted(word: str) -> str:
     """Return a word without its quotes."""
-    return _QUOTES.sub(lambda found: found[found.lastindex or 0], word)
+    return _QUOTES.sub(lambda match: match[match.lastindex or 0], word)
 
 
 def expanded(word: str, variables: Mapping[str, str]) -> str:
     """Replace the known variables in a word. The others remain."""
-    result = _VARIABLE.sub(lambda found: variables.get(found[1] or found[2], found[0]), word)
-    return result if len(result) <= LONGEST_LINE else "$"
+    result = _VARIABLE.sub(lambda match: variables.get(match[1] or match[2], match[0]), word)
+    return result if len(result) <= LONGEST_LINE else "$"  # "$" stands for an unknown value
 
 
 def _lines(script: str) -> Iterator[tuple[int, str]]:
     """Yield the numbered lines, with continuations joined, and without the input of programs."""
     lines = script.split("\n")
     pending = ""
-    last = {line.strip(): number for number, line in enumerate(lines, 1)}
-    delimiter = None
+    last_occurrence = {line.strip(): number for number, line in enumerate(lines, 1)}
+    delimiter = None  # of the here-document that is being skipped
     for number, line in enumerate(lines, 1):
         if delimiter is not None:
-            delimiter = None if line.strip() == delimiter else delimiter
+            if line.strip() == delimiter:
+                delimiter = None
             continue
         line = (pending + line)[:LONGEST_LINE]
         pending = ""
@@ -145,26 +154,29 @@ def _lines(script: str) -> Iterator[tuple[int, str]]:
             pending = line.removesuffix("\\")
             continue
         document = _HERE_DOCUMENT.match(line)
-        if document and last.get(document[1], 0) > number and not _RUNS_INPUT.search(line):
-            delimiter = document[1]
+        if document and not _RUNS_INPUT.search(line):
+            is_closed = last_occurrence.get(document[1], 0) > number
+            if is_closed:
+                delimiter = document[1]
         yield number, line
 
 
 def statements(script: str) -> list[Statement]:
     """Split a script into its statements, without comments."""
-    result = []
+    code = []
     for number, line in _lines(script):
-        for found in _STATEMENT.finditer(line):
-            end = found["end"] if found["end"].strip(";&|") == "" and found["end"] else ";"
-            keywords = tuple(re.findall(r"\((?!\))|\S+", found["keywords"]))
-            text = found["text"].strip()
+        for match in _STATEMENT.finditer(line):
+            is_operator = match["end"] in (";", ";;", "&", "&&", "||")  # not a comment or line end
+            end = match["end"] if is_operator else ";"
+            keywords = tuple(re.findall(r"\((?!\))|\S+", match["keywords"]))
+            text = match["text"].strip()
             while closed := _SUBSHELL_END.fullmatch(text):
-                result.append(Statement(number, keywords, closed[1].strip(), ";"))
+                code.append(Statement(number, keywords, closed[1].strip(), ";"))
                 keywords = (")",)
                 text = closed[2].strip()
             if keywords or text or end == ";;":
-                result.append(Statement(number, keywords, text, end))
-    return result
+                code.append(Statement(number, keywords, text, end))
+    return code
 
 
 def compounds(code: Sequence[Statement]) -> tuple[list[Compound | None], dict[str, Compound]]:
@@ -172,26 +184,33 @@ def compounds(code: Sequence[Statement]) -> tuple[list[Compound | None], dict[st
     around: list[Compound | None] = []
     functions: dict[str, Compound] = {}
     current: Compound | None = None
-    function = ""
+    function = ""  # the name of a function whose body has yet to open
     for at, statement in enumerate(code):
-        for count, word in enumerate(statement.keywords):
-            before = statement.keywords[max(count - 2, 0) : count]
-            if word == "(" and "".join(statement.keywords[count + 1 : count + 2]).endswith(")"):
-                continue  # the pattern of a `case`
+        for position, word in enumerate(statement.keywords):
+            before = statement.keywords[max(position - 2, 0) : position]
+            if _opens_case_pattern(statement.keywords, position):
+                continue
             if word in _CLOSERS:
                 current = Compound(current, _CLOSERS[word], before, function, at)
                 reads_pipe = word == "do" and at > 0 and code[at - 1].is_piped
                 current.forks = word == "(" or reads_pipe
-                functions |= {function: current} if function else {}
+                if function:
+                    functions[function] = current
                 function = ""
             elif current and word == current.closer:
                 current.end = at
                 current.forks |= statement.is_piped or statement.end == "&"
                 current = current.parent
-            elif found := _FUNCTION.search(" ".join((*before[-1:], word))):
-                function = found[1] or found[2]
+            elif definition := _FUNCTION.search(" ".join((*before[-1:], word))):
+                function = definition[1] or definition[2]
         around.append(current)
     return around, functions
+
+
+def _opens_case_pattern(keywords: Sequence[str], position: int) -> bool:
+    """Return whether a keyword is the ( of `(PATTERN)` in a `case`, and not of a subshell."""
+    has_next = position + 1 < len(keywords)
+    return keywords[position] == "(" and has_next and keywords[position + 1].endswith(")")
 
 
 def inline_script(argv: Sequence[str]) -> str | None:

@@ -1,4 +1,8 @@
-"""The files to import: their text and format, positions in them, and their refusal."""
+"""Reads the files to import and detects their format.
+
+This module also defines how all parts of the importer name a line (`Location`) and refuse an import
+(`Obstacle`, `ImportRefused`).
+"""
 
 from __future__ import annotations
 
@@ -134,6 +138,7 @@ class FileFormat(Enum):
 
 
 def _key(*names: str) -> str:
+    """Return a pattern for one of these keys of a JSON or JavaScript object, with its colon."""
     return rf"""(?<![\w-])["']?(?:{"|".join(names)})["']?[ \t]{{0,80}}:"""
 
 
@@ -173,10 +178,10 @@ _REFUSALS = {
 def detect(text: str) -> FileFormat:
     """Return the format of a file's text, even if it has errors."""
     text = _COMMENT_LINE.sub("", text)
-    matching = (
-        found for found, signature in _SIGNATURES if re.search(signature, text, re.MULTILINE)
-    )
-    return next(matching, FileFormat.OTHER)
+    for file_format, signature in _SIGNATURES:
+        if re.search(signature, text, re.MULTILINE):
+            return file_format
+    return FileFormat.OTHER
 
 
 def importable_format(path: str) -> FileFormat:
@@ -189,7 +194,7 @@ def importable_format(path: str) -> FileFormat:
         raise ImportRefused.at(
             Location(path), "is empty or has only comments; name the file that the daemon runs with"
         )
-    found = detect(text)
-    if found in _REFUSALS:
-        raise ImportRefused.at(Location(path), _REFUSALS[found])
-    return found
+    file_format = detect(text)
+    if file_format in _REFUSALS:
+        raise ImportRefused.at(Location(path), _REFUSALS[file_format])
+    return file_format

@@ -1,4 +1,8 @@
-"""Finding the files that an `include` line of keepalived names, on their host or in a copy."""
+"""Finds the files that an `include` line of keepalived names, on their host or in a copy.
+
+`syntax_lines` calls this for each such line. A pattern can have wildcards and `{a,b}` alternatives,
+as in a shell.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +17,7 @@ from flip.importer.source import ImportRefused, Location
 HOME = "/etc/keepalived"
 MAX_ENTRIES = 10_000  # directory entries and brace alternatives, for all patterns together
 
+_EXECUTABLE = 0o111  # the bits of a mode
 _IN_HOME = re.compile(rf"(?P<home>(?:/usr/local)?{HOME})/+(?P<rest>.*)")
 _INNERMOST_BRACES = re.compile(r"\{([^{}]*)\}")
 _WILDCARD = re.compile(r"[*?\[]")
@@ -43,7 +48,7 @@ class IncludeFinder:
         self._directory = os.path.dirname(main)
         self._entries = 0
         # keepalived refuses an executable main file, so such a copy has lost its permissions.
-        self._trust_modes = not _mode(main) & 0o111
+        self._trust_modes = not _mode(main) & _EXECUTABLE
 
     def directory_on_host(self, file: str) -> str:
         """Return the directory that holds `file` on the host where keepalived runs."""
@@ -64,6 +69,7 @@ class IncludeFinder:
         for alternative in self._alternatives(pattern, location):
             start, rest = self._anchor(alternative, location)
             wildcard = _WILDCARD.search(rest)
+            # The file, or the directory above the first wildcard, must exist.
             required = os.path.dirname(rest[: wildcard.start()]) if wildcard else rest
             required = os.path.join(start, required) or os.curdir
             if not _mode(required):
@@ -71,11 +77,15 @@ class IncludeFinder:
                 continue
             for path in self._matches(start, rest, location):
                 mode = _mode(path)
-                readable = stat.S_ISREG(mode) and not (self._trust_modes and mode & 0o111)
-                (files if readable else skipped).append(path)
+                readable = stat.S_ISREG(mode) and not (self._trust_modes and mode & _EXECUTABLE)
+                if readable:
+                    files.append(path)
+                else:
+                    skipped.append(path)
         return Inclusion(tuple(files), tuple(skipped), tuple(missing))
 
     def _alternatives(self, pattern: str, location: Location) -> list[str]:
+        """Expand the braces of a pattern, and return the results in order, without repetitions."""
         finished = []
         waiting = [pattern]
         while waiting:
@@ -99,6 +109,7 @@ class IncludeFinder:
         return "/", pattern.lstrip("/")
 
     def _matches(self, start: str, pattern: str, location: Location) -> list[str]:
+        """Return the existing paths that a pattern matches below the directory `start`."""
         paths = [start]
         for part in filter(None, pattern.split("/")):
             paths = [
@@ -109,6 +120,7 @@ class IncludeFinder:
         return sorted(path for path in paths if os.path.lexists(path))
 
     def _names(self, directory: str, part: str, location: Location) -> list[str]:
+        """Return the names in a directory that one component of a pattern matches."""
         self._count(location)
         if not _WILDCARD.search(part):
             return [part]
@@ -127,6 +139,7 @@ class IncludeFinder:
         return fnmatch.filter(names, part.replace("[^", "[!"))
 
     def _count(self, location: Location) -> None:
+        """Count one more searched name, and refuse the import above `MAX_ENTRIES`."""
         self._entries += 1
         if self._entries > MAX_ENTRIES:
             raise ImportRefused.at(

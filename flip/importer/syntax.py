@@ -1,4 +1,8 @@
-"""Parsing of keepalived.conf into a tree of directives, whose meaning is left to the caller."""
+"""Parses keepalived.conf into a tree of directives, whose meaning is left to the caller.
+
+`syntax_lines` first resolves comments, variables and includes. This module splits the resulting
+lines at their braces and into words.
+"""
 
 from __future__ import annotations
 
@@ -111,7 +115,8 @@ def _statements(lines: Iterator[tuple[Location, str]]) -> Iterator[tuple[Locatio
 
 
 def _tree(preprocessor: Preprocessor) -> tuple[Directive, ...]:
-    # The last directive of each outer level owns the next level.
+    """Build the top-level directives, with their blocks, from the preprocessed lines."""
+    # The directives of each open block. The last one of each outer level owns the next level.
     levels: list[list[Directive]] = [[]]
     count = 0
     for location, text in _statements(preprocessor.lines()):

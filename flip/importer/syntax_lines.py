@@ -1,4 +1,14 @@
-"""keepalived's preprocessing of lines: comments, conditions, variables, loops and includes."""
+"""Preprocesses keepalived.conf as keepalived does, before `syntax` parses the lines.
+
+It removes comments, and resolves these forms:
+
+- `@ID LINE` and `@^ID LINE`: a *condition*; the line applies only on that host, or on all others.
+- `$NAME=VALUE`: a variable. If backslashes continue it over several lines, it is a *macro*.
+- `~SEQ(...) LINE` and `~LST(...) LINE`: a *loop*, which repeats the line with different values.
+- `include PATTERN`: the lines of other files.
+
+All work is limited, because variables, loops and includes can expand without end.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +40,7 @@ MAX_DEPTH = 16  # includes, loops and multi-line variables inside each other
 MAX_STEPS = 50_000  # lines and substitutions
 MAX_EXPANDED = 2 * MAX_SIZE  # characters, summed over all steps
 MAX_OBSTACLES = 20  # that are reported
+MAX_ROUNDS = 10_000  # of one ~SEQ
 BLANKS = " \t\f\v"
 
 _COMMENT_OR_LITERAL = re.compile(r'\\.|"(?:\\.|[^"\\])*"?|[#!].*')
@@ -45,10 +56,6 @@ _REFERENCE = re.compile(
 _INCLUDE = re.compile(r"include(?P<variant>[rmwba]?)[ \t]+(?P<pattern>.+)")
 
 _Lines = Iterator[tuple[Location, str]]
-
-
-MAX_ROUNDS = 10_000  # of one ~SEQ
-
 _LOOP = re.compile(r"~(?P<kind>SEQx?|LST)[ \t]*\((?P<arguments>[^)]*)\)[ \t]*(?P<body>.*)")
 _INTEGER = re.compile(r"[-+]?(?:0[xX](?P<hex>[0-9a-fA-F]+)|(?P<octal>0[0-7]*)|[1-9][0-9]*)")
 _COMMA_OUTSIDE_BRACES = re.compile(r",(?![^{}]*\})")
@@ -56,7 +63,7 @@ _USAGE = {
     "~SEQ": "~SEQ(NAME, [START, [STEP,]] END) with integers, and a step that leads to the end",
     "~LST": "~LST(NAME, VALUE, ...) or ~LST({NAME, NAME}, {VALUE, VALUE}, ...)",
 }
-_MARK = (
+_BYTE_ORDER_MARK_NOTE = (
     "the import skips it, but if the host's own file has one, keepalived ignores the first line"
     " and the block that it opens"
 )
@@ -117,7 +124,9 @@ class Preprocessor:
         self._variables: dict[str, str] = {"_HASH": "#", "_BANG": "!"}
         self._macros: dict[str, list[tuple[Location, str]]] = {}
         self._open_files: list[str] = []
-        self._size = self._steps = self._expanded = 0
+        self._size = 0  # bytes of all files so far
+        self._steps = 0
+        self._expanded = 0  # characters of all steps so far
 
     def lines(self) -> _Lines:
         """Yield each line that is in effect, with its location.
@@ -127,6 +136,7 @@ class Preprocessor:
         return self._file(self._path, Location(self._path), 0)
 
     def _file(self, path: str, included_at: Location, depth: int) -> _Lines:
+        """Yield the lines of the main file or of an included one."""
         text = read_text(path)
         identity = os.path.realpath(path)
         if identity in self._open_files:
@@ -141,7 +151,7 @@ class Preprocessor:
             )
         refuse_merge_markers(text, path)
         if _strip_comment(text.partition("\n")[0]) and has_byte_order_mark(path):
-            self.consumed[ConsumedLine(Location(path, 1), "byte order mark", _MARK, True)] = None
+            self._assume(Location(path, 1), "byte order mark", _BYTE_ORDER_MARK_NOTE)
         self._open_files.append(identity)
         yield from self._sequence(_content(text, path), depth)
         self._open_files.pop()
@@ -177,16 +187,17 @@ class Preprocessor:
 
     def _resolved(self, location: Location, text: str, depth: int) -> _Lines:
         """Handle a line in which at most a multi-line variable is left to replace."""
-        last = _REFERENCE.fullmatch(text, max(text.rfind("$"), 0))
-        name = last and (last["braced"] or last["bare"])
-        if last and name in self._macros:
-            self._note(location, f"${name}", "replaced by its lines")
-            (start, first), *others = self._macros[name]
-            yield from self._sequence(
-                iter([(start, text[: last.start()] + first), *others]), depth + 1
-            )
-            return
-        text, self.password_hash = without_passwords(text), password_hash(text)
+        final_reference = _REFERENCE.fullmatch(text, max(text.rfind("$"), 0))
+        if final_reference:
+            name = final_reference["braced"] or final_reference["bare"]
+            if name in self._macros:
+                self._note(location, f"${name}", "replaced by its lines")
+                (first_location, first_text), *later_lines = self._macros[name]
+                first_line = (first_location, text[: final_reference.start()] + first_text)
+                yield from self._sequence(iter([first_line, *later_lines]), depth + 1)
+                return
+        self.password_hash = password_hash(text)
+        text = without_passwords(text)
         if mistakes := list(line_mistakes(text, self._is_defined)):
             for mistake in mistakes:
                 self._refuse(location, mistake)
@@ -204,7 +215,8 @@ class Preprocessor:
         rest = condition["rest"]
         if host:
             self.hosts[host] = None
-        if (host == self._host) != bool(condition["negated"]):
+        applies = host != self._host if condition["negated"] else host == self._host
+        if applies:
             return rest
         keyword = re.split(r"[ \t=]", without_passwords(rest))[0]
         text = f"@{condition['negated']}{host} {keyword}".strip()
@@ -212,13 +224,15 @@ class Preprocessor:
         return ""
 
     def _define(self, location: Location, name: str, value: str, following: _Lines) -> None:
+        """Define a variable or macro. A value that ends in a backslash continues in `following`."""
         self._note(location, f"${name}=", "a variable, replaced where it is used")
         body = []
         while value.endswith("\\"):
             body.append((location, value[:-1].rstrip(BLANKS)))
             location, value = next(following, (location, ""))
             self._step(location, value)
-        body = [line for line in (*body, (location, value)) if line[1]]
+        body.append((location, value))
+        body = [(place, text) for place, text in body if text]
         if len(body) > 1:
             self._variables.pop(name, None)
             self._macros[name] = body
@@ -227,6 +241,8 @@ class Preprocessor:
             self._variables[name] = body[0][1] if body else ""
 
     def _loop(self, location: Location, text: str, depth: int) -> _Lines:
+        """Yield the lines of each round of a loop."""
+
         def substitute(bounds: str) -> str:
             while (substituted := self._substitute_first(location, bounds)) is not None:
                 bounds = substituted
@@ -253,6 +269,7 @@ class Preprocessor:
         return None
 
     def _value(self, location: Location, reference: re.Match[str]) -> str | None:
+        """Return the one-line value of a variable, or None if it has none."""
         name = reference["braced"] or reference["bare"] or "_RANDOM"
         if name in self._variables:
             return self._variables[name]
@@ -270,32 +287,38 @@ class Preprocessor:
         return value
 
     def _include(self, location: Location, include: re.Match[str], depth: int) -> _Lines:
+        """Yield the lines of the files that an `include` names.
+
+        Its variants, such as `includer`, refuse a match that is not a readable file, and `includew`
+        and `includea` also refuse a pattern without a match.
+        """
         pattern = include["pattern"].strip('"')
         if pattern != include["pattern"]:
             self._assume(location, include[0], "read, although keepalived 2.2 skips a quoted name")
-        found = self._finder.find(pattern, location)
-        for path in found.missing:
+        inclusion = self._finder.find(pattern, location)
+        for path in inclusion.missing:
             self._refuse(
                 location,
                 f"{path} does not exist or is not accessible; copy it there from the keepalived "
                 "host, or remove the line if the host lacks it too",
             )
-        for path in found.skipped:
+        for path in inclusion.skipped:
             reason = f"{path} is executable or is not a regular file"
             if include["variant"]:
                 self._refuse(location, f"{reason}, which keepalived refuses; correct the pattern")
             else:
                 self._assume(location, include[0], f"{reason}, so keepalived skips it")
-        if found.files:
-            self._note(location, include[0], f"read {', '.join(found.files)}")
-        elif not (found.missing or found.skipped):
+        if inclusion.files:
+            self._note(location, include[0], f"read {', '.join(inclusion.files)}")
+        elif not (inclusion.missing or inclusion.skipped):
             if include["variant"] in ("w", "a"):
                 self._refuse(location, "no file matches; copy the files from the keepalived host")
             self._assume(location, include[0], "no file matches")
-        for path in found.files:
+        for path in inclusion.files:
             yield from self._file(path, location, depth)
 
     def _step(self, location: Location, text: str) -> None:
+        """Count a line or substitution, and refuse the import if that exceeds a limit."""
         self._steps += 1
         self._expanded += len(text)
         if len(text) > MAX_LINE:
@@ -364,6 +387,10 @@ def parse_loop(text: str, location: Location, substitute: Callable[[str], str]) 
 def _sequence_rounds(
     name: str, bounds: str, form: str, location: Location
 ) -> Iterable[dict[str, str]] | None:
+    """Return the variable's value for each round of a `~SEQ`, or None if that is malformed.
+
+    :param form: the format of the values: "d" for decimal, or "x" for hexadecimal.
+    """
     match [_integer(bound.strip()) for bound in bounds.split(",")]:
         case [int(end)]:
             start = -1 if end < 0 else 1
@@ -385,17 +412,26 @@ def _sequence_rounds(
 
 
 def _integer(text: str) -> int | None:
+    """Parse an integer as C does, with 0x for hexadecimal and 0 for octal."""
     match = _INTEGER.fullmatch(text)
-    return int(text, 16 if match["hex"] else 8 if match["octal"] else 10) if match else None
+    if match is None:
+        return None
+    if match["hex"]:
+        return int(text, 16)
+    return int(text, 8 if match["octal"] else 10)
 
 
 def _list_rounds(arguments: str) -> Iterable[dict[str, str]] | None:
-    names, *rows = (
-        [item.strip() for item in group.strip().removeprefix("{").removesuffix("}").split(",")]
-        for group in _COMMA_OUTSIDE_BRACES.split(arguments)
-    )
+    """Return the variables' values for each round of a `~LST`, or None if that is malformed."""
+    names, *rows = map(_list_values, _COMMA_OUTSIDE_BRACES.split(arguments))
     if not rows or not all(re.fullmatch(NAME, name) for name in names):
         return None
     if any(len(row) > len(names) or re.search(r"[ \t{}]", "".join(row)) for row in rows):
         return None
     return (dict.fromkeys(names, "") | dict(zip(names, row, strict=False)) for row in rows)
+
+
+def _list_values(argument: str) -> list[str]:
+    """Split an argument of `~LST`, which is `VALUE` or `{VALUE, VALUE}`."""
+    values = argument.strip().removeprefix("{").removesuffix("}")
+    return [value.strip() for value in values.split(",")]

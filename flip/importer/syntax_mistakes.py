@@ -1,6 +1,8 @@
-"""Recognition of text that shows that a file is not the one that the daemon runs with.
+"""Recognizes text which shows that a file is not the one that the daemon runs with.
 
-keepalived logs such text and continues with whatever is left, which an import must not do.
+Examples are merge markers, unfilled templates and placeholders. keepalived logs such text and
+continues with whatever is left, which an import must not do. The module also masks passwords, so
+that no message can show them. The parsers call it for each file and line.
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ _TEMPLATE_VALUE = re.compile(
     r"\{\{-? *(?!(?:print|printf|exit|next|getline)\b)[A-Za-z_.][\w.\[\]'\"]* *(?:\||-?\}\})"
 )
 _VARIABLE = re.compile(rf"\$\{{?({NAME})")
+# A word such as 10.0.0.x, XXX, <address>, %NAME%, @NAME@ or __NAME__.
 _PLACEHOLDER = re.compile(
     r"(?<![^ \t\"])(?:"
     r"(?=[0-9.]{0,12}[xX])[0-9xX]{1,4}(?:\.[0-9xX]{1,4}){3}|[xX]{3,}"
@@ -35,7 +38,9 @@ _PLACEHOLDER = re.compile(
     r")(?![^ \t\"/])"
 )
 _SCRIPT = re.compile(rf"""(?<![^ \t{{}}])({SCRIPT_KEYWORD})[ \t]+["']?([^ \t"']*).*""")
+_BLOCK_START = re.compile(r"(?<!\$)\{(?=[ \t])")
 _QUOTED = re.compile(r'"[^"]*"')
+# Characters outside ASCII that look like a blank, a quote, # or a brace, or are invisible.
 _LOOKALIKE = re.compile(r"[^\S \t\f\v]|[\u200b\ufeff\u2018\u2019\u201c\u201d\uff03\uff5b\uff5d]")
 # Their values are never imported, and may look like anything.
 _FREE_TEXT = re.compile(r"smtp_\w+|notification_email\w*|regex|path|digest")
@@ -78,8 +83,11 @@ def without_passwords(text: str) -> str:
 
 def password_hash(text: str) -> int | None:
     """Return a number by which this process can compare the `auth_pass` of a line, if any."""
-    found = _AUTH_PASS.search(text)
-    password = found and (found[1] or found[2])
+    match = _AUTH_PASS.search(text)
+    if match is None:
+        return None
+    quoted, bare = match.groups()
+    password = quoted or bare
     return hash(password.encode()[:PASSWORD_SIZE]) if password else None
 
 
@@ -90,8 +98,8 @@ def template_mistakes(text: str) -> Iterator[str]:
     for tag in _TEMPLATE.finditer(text):
         if takes_go_templates and _GO_TEMPLATE.match(tag[0]):
             continue
-        nested_blocks = awk and awk.end() < tag.start() and tag[0].startswith("{{")
-        if not nested_blocks or _TEMPLATE_VALUE.match(tag[0]):
+        may_be_awk_blocks = awk and awk.end() < tag.start() and tag[0].startswith("{{")
+        if not may_be_awk_blocks or _TEMPLATE_VALUE.match(tag[0]):
             yield f"{tag[0]} is an unfilled template; {_RENDER}"
 
 
@@ -113,7 +121,13 @@ def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]
     if tags := list(template_mistakes(text)):
         yield from tags
         return
-    for statement in re.split(r"(?<!\$)\{(?=[ \t])", _SCRIPT.sub(_program_only, text)):
+    yield from _unfilled_values(text, is_defined)
+
+
+def _unfilled_values(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]:
+    """Describe the variables and placeholders that remain in a line."""
+    without_arguments = _SCRIPT.sub(_program_only, text)
+    for statement in _BLOCK_START.split(without_arguments):
         keyword = next(iter(statement.split()), "")
         if _FREE_TEXT.fullmatch(keyword) and "${" not in statement:
             continue

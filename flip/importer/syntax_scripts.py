@@ -1,4 +1,4 @@
-"""Splitting of keepalived's script lines into arguments, as keepalived 2 does it."""
+"""Splits keepalived's `script` and `notify*` lines into arguments, as keepalived 2 does."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ SCRIPT_KEYWORD = (
     r"script|(?:startup|shutdown|(?:vrrp_|lvs_)?notify_fifo)_script|misc_path|quorum_(?:up|down)"
     r"|notify(?:_(?:master|backup|fault|stop|deleted|master_rx_lower_pri|up|down))?"
 )
+# An escape sequence, or else a single character.
 _PIECE = re.compile(
     r"\\(?:x(?P<hex>[0-9a-fA-F]+)|(?P<octal>[0-7]{1,3})|c(?P<control>[!-~])|(?P<escaped>.))|.",
     re.DOTALL,
@@ -60,6 +61,7 @@ def split_script(text: str, location: Location) -> ScriptLine:
 
 
 def _split(text: str, location: Location) -> tuple[str, ...]:
+    """Split a text into words at the blanks outside quotes, and resolve quotes and escapes."""
     words: list[bytearray] = []
     in_word = False
     quote = ""
@@ -80,6 +82,10 @@ def _split(text: str, location: Location) -> tuple[str, ...]:
             words[-1] += _value(piece)
     if quote:
         raise ImportRefused.at(location, f"the command has an unclosed {quote}; close or escape it")
+    return _decoded(words, location)
+
+
+def _decoded(words: list[bytearray], location: Location) -> tuple[str, ...]:
     try:
         # A NUL byte ends a string in C.
         return tuple(word.partition(b"\0")[0].decode() for word in words)

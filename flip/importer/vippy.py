@@ -1,4 +1,10 @@
-"""Validation and conversion of the vippy.conf files of one cluster."""
+"""Validates the vippy.conf files of one cluster, and converts them to a flip cluster.
+
+A file lists `nodes`, and in `vips` the *groups* of addresses that move together, each with an
+optional preferred node. Of several files, the *newest* is the one with the highest `version`; it
+decides the settings. A group on one interface becomes a data point of the shard system "vips", and
+a group on several becomes a failover system. `flip import` calls `convert`.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +26,11 @@ from flip.importer.model import (
 from flip.importer.source import ImportRefused, Location, Obstacle, interface_mistake
 from flip.importer.vippy_syntax import Located, parse_literal
 
+# flip's setting for each of vippy's durations.
 _DURATIONS = {"interval": "gossip_interval", "stale": "ping_timeout", "mature": "failback"}
 _DEFAULTS = {"interval": 1, "stale": 3, "mature": 5}  # vippy's, in seconds
-_SHORTEST, _LONGEST = 100, 86_400_000  # milliseconds
+_SHORTEST_DURATION = 100  # milliseconds
+_LONGEST_DURATION = 86_400_000  # milliseconds
 _SHORTEST_LEASE = 3000  # milliseconds
 _LOG_LEVELS = {
     "debug": "debug",
@@ -51,7 +59,7 @@ _PLUGINS = (
 )
 
 
-_VIP = '{"interface": "eth0", "ip": "192.0.2.10/24"}'
+_EXAMPLE_VIP = '{"interface": "eth0", "ip": "192.0.2.10/24"}'
 _NUMBERS = ("version", "interval", "stale", "mature")
 
 
@@ -117,9 +125,10 @@ class _Point(NamedTuple):
 
     def written(self) -> object:
         """Return the shortest form that `data` accepts."""
-        point: dict[str, object] = {"members": self.members} if len(self.members) > 1 else {}
+        is_group = len(self.members) > 1
         if not (self.preferred or self.interface):
-            return point.get("members", self.members[0])
+            return self.members if is_group else self.members[0]
+        point: dict[str, object] = {"members": self.members} if is_group else {}
         if self.preferred:
             point["prefer"] = self.preferred
         if self.interface:
@@ -135,30 +144,30 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     files = [read_vippy(path) for path in paths]
     newest = max(files, key=lambda file: file.version)
     _require_agreement(files, newest)
-    result = Conversion("vippy", nodes=_nodes(newest, options))
+    conversion = Conversion("vippy", nodes=_nodes(newest, options))
     interfaces = _interfaces(files)
-    result.systems = _systems(newest, interfaces)
+    conversion.systems = _systems(newest, interfaces)
     for key, setting in _DURATIONS.items():
         comment = f"vippy's {'' if key in newest.numbers else 'default '}{key}, in milliseconds."
         if setting == "failback":
-            for system in result.systems.values():
+            for system in conversion.systems.values():
                 system.settings[setting] = {"after": _milliseconds(newest, key)}
                 system.comments[(setting,)] = comment
         else:
-            result.settings[setting] = _milliseconds(newest, key)
-            result.comments[setting] = comment
+            conversion.settings[setting] = _milliseconds(newest, key)
+            conversion.comments[setting] = comment
     if level := _log_level(newest):
-        result.settings["log_level"] = level
+        conversion.settings["log_level"] = level
     for file in files:
-        result.entries += _entries(file, newest)
-    result.differences += (*_differences(newest), *COMMON_DIFFERENCES)
-    result.actions += _actions(newest, interfaces, options)
-    return result
+        conversion.entries += _entries(file, newest)
+    conversion.differences += (*_differences(newest), *COMMON_DIFFERENCES)
+    conversion.actions += _actions(newest, interfaces, options)
+    return conversion
 
 
 def _layout(file: VippyFile) -> object:
     """Return what must be the same on all nodes."""
-    groups = [(one.preferred, {vip.address for vip in one.addresses}) for one in file.groups]
+    groups = [(group.preferred, {vip.address for vip in group.addresses}) for group in file.groups]
     return file.nodes, groups
 
 
@@ -174,6 +183,7 @@ def _require_agreement(files: Sequence[VippyFile], newest: VippyFile) -> None:
 
 
 def _nodes(file: VippyFile, options: ImportOptions) -> dict[str, str]:
+    """Return the address of each node, from its ``--node`` or else from its name."""
     nodes = {name: options.nodes.get(name) or _as_address(name) for name in file.nodes}
     if missing := [name for name, address in nodes.items() if not address]:
         flags = " ".join(f"--node {name}=ADDRESS" for name in missing)
@@ -186,6 +196,7 @@ def _nodes(file: VippyFile, options: ImportOptions) -> dict[str, str]:
 
 
 def _as_address(name: str) -> str:
+    """Return a node's name as an IP address, or "" if it is not one."""
     try:
         return str(ip_address(name))
     except ValueError:
@@ -198,12 +209,16 @@ def _interfaces(files: Sequence[VippyFile]) -> dict[str, str]:
     Each node may use its own, but no file says which node it is for.
     """
     named: dict[str, set[str | None]] = {}
-    for vip in (vip for file in files for group in file.groups for vip in group.addresses):
-        named.setdefault(vip.ip, set()).add(vip.interface)
-    return {ip: name for ip, (name, *others) in named.items() if name and not others}
+    for file in files:
+        for group in file.groups:
+            for vip in group.addresses:
+                named.setdefault(vip.ip, set()).add(vip.interface)
+    unanimous = {ip: names.pop() for ip, names in named.items() if len(names) == 1}
+    return {ip: name for ip, name in unanimous.items() if name}
 
 
 def _systems(file: VippyFile, interfaces: Mapping[str, str]) -> dict[str, ImportedSystem]:
+    """Return the shard system, if any, and a failover system for each group on several links."""
     systems = {}
     spread = []
     for number, group in enumerate(file.groups, 1):
@@ -216,7 +231,8 @@ def _systems(file: VippyFile, interfaces: Mapping[str, str]) -> dict[str, Import
             spread.append(points[0]._replace(preferred=preferred))
             continue
         comment = "A group on several interfaces: a failover system keeps its data points together."
-        system = systems[f"group{number}"] = _system("failover", points, file, comment)
+        system = _system("failover", points, file, comment)
+        systems[f"group{number}"] = system
         if preferred:
             system.settings["order"] = [preferred]
     if not spread:
@@ -240,7 +256,8 @@ def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) 
 
 
 def _milliseconds(file: VippyFile, key: str) -> int:
-    return round(min(max(file.numbers.get(key, _DEFAULTS[key]) * 1000, _SHORTEST), _LONGEST))
+    milliseconds = file.numbers.get(key, _DEFAULTS[key]) * 1000
+    return round(min(max(milliseconds, _SHORTEST_DURATION), _LONGEST_DURATION))
 
 
 def _log_level(file: VippyFile) -> str | None:
@@ -252,43 +269,56 @@ def _log_level(file: VippyFile) -> str | None:
     return next(enabled, "error")
 
 
-def _members(found: Located | None) -> dict[str, Located]:
-    return found.value if found and isinstance(found.value, dict) else {}
+def _members(located: Located | None) -> dict[str, Located]:
+    """Return the members of an object; none for any other value."""
+    return located.value if located and isinstance(located.value, dict) else {}
 
 
 def _entries(file: VippyFile, newest: VippyFile) -> Iterator[ReportEntry]:
-    superseded = f"the value at {newest.keys['vips'].location.file} is used"
-    for key, found in file.keys.items():
+    """Yield the report's entries for all keys of a file."""
+    for key, located in file.keys.items():
+        location = located.location
         if key in ("vips", "nodes") and file.version < newest.version:
-            yield ReportEntry(
-                found.location, key, Disposition.NOT_NEEDED, f"{superseded}: higher version"
-            )
+            detail = f"{_superseded_by(newest)}: higher version"
+            yield ReportEntry(location, key, Disposition.NOT_NEEDED, detail)
         elif key == "vips":
-            yield ReportEntry(found.location, key, Disposition.CONVERTED, "cluster.system")
+            yield ReportEntry(location, key, Disposition.CONVERTED, "cluster.system")
             for group in file.groups:
                 yield from _group_entries(group, file.nodes)
         elif key == "nodes":
-            yield ReportEntry(found.location, key, Disposition.CONVERTED, "servers")
-        elif key in _DURATIONS and key not in file.numbers:
-            yield ReportEntry(found.location, key, Disposition.NOT_NEEDED, "0 selects the default")
-        elif key in _DURATIONS and file.numbers[key] != newest.numbers.get(key):
-            yield ReportEntry(found.location, key, Disposition.NOT_NEEDED, superseded)
+            yield ReportEntry(location, key, Disposition.CONVERTED, "servers")
         elif key in _DURATIONS:
-            detail = f"{_DURATIONS[key]}: {_milliseconds(file, key)} ms"
-            yield ReportEntry(found.location, key, Disposition.CONVERTED, detail)
-        elif key == "logging" and _members(found):
-            for name, member in _members(found).items():
-                if name == "mask" and (level := _log_level(newest)):
-                    detail = f"log_level: {level}"
-                    yield ReportEntry(
-                        member.location, "logging.mask", Disposition.CONVERTED, detail
-                    )
-                else:
-                    yield _unconverted(f"logging.{name}", member)
-        elif key == "plugins" and found.value:
-            yield ReportEntry(found.location, key, Disposition.UNSUPPORTED, _PLUGINS)
+            yield _duration_entry(key, file, newest)
+        elif key == "logging" and _members(located):
+            yield from _logging_entries(located, newest)
+        elif key == "plugins" and located.value:
+            yield ReportEntry(location, key, Disposition.UNSUPPORTED, _PLUGINS)
         else:
-            yield _unconverted(key, found)
+            yield _unconverted(key, located)
+
+
+def _superseded_by(newest: VippyFile) -> str:
+    return f"the value at {newest.keys['vips'].location.file} is used"
+
+
+def _duration_entry(key: str, file: VippyFile, newest: VippyFile) -> ReportEntry:
+    location = file.keys[key].location
+    if key not in file.numbers:
+        return ReportEntry(location, key, Disposition.NOT_NEEDED, "0 selects the default")
+    if file.numbers[key] != newest.numbers.get(key):
+        return ReportEntry(location, key, Disposition.NOT_NEEDED, _superseded_by(newest))
+    detail = f"{_DURATIONS[key]}: {_milliseconds(file, key)} ms"
+    return ReportEntry(location, key, Disposition.CONVERTED, detail)
+
+
+def _logging_entries(logging: Located, newest: VippyFile) -> Iterator[ReportEntry]:
+    level = _log_level(newest)
+    for name, member in _members(logging).items():
+        if name == "mask" and level:
+            detail = f"log_level: {level}"
+            yield ReportEntry(member.location, "logging.mask", Disposition.CONVERTED, detail)
+        else:
+            yield _unconverted(f"logging.{name}", member)
 
 
 def _group_entries(group: VippyGroup, nodes: Sequence[str]) -> Iterator[ReportEntry]:
@@ -303,14 +333,14 @@ def _group_entries(group: VippyGroup, nodes: Sequence[str]) -> Iterator[ReportEn
         directive = f"{vip.address} on {vip.interface}" if vip.interface else str(vip.address)
         detail = "a member of a group in data" if len(group.addresses) > 1 else "data"
         yield ReportEntry(vip.keys["ip"].location, directive, Disposition.CONVERTED, detail)
-        for key, found in vip.keys.items():
+        for key, located in vip.keys.items():
             if key not in ("ip", "interface"):
-                yield _unconverted(f"vips.{key}", found)
+                yield _unconverted(f"vips.{key}", located)
 
 
-def _unconverted(key: str, found: Located) -> ReportEntry:
+def _unconverted(key: str, located: Located) -> ReportEntry:
     detail = _NOT_NEEDED.get(key, "has no effect in vippy itself")
-    return ReportEntry(found.location, key, Disposition.NOT_NEEDED, detail)
+    return ReportEntry(located.location, key, Disposition.NOT_NEEDED, detail)
 
 
 def _actions(
@@ -383,6 +413,8 @@ def read_vippy(path: str) -> VippyFile:
 
 
 class _Reader:
+    """Validates the top-level keys of a file, and collects its mistakes in `obstacles`."""
+
     def __init__(self, path: str, keys: dict[str, Located]) -> None:
         self.obstacles: list[Obstacle] = []
         self._keys = keys
@@ -399,12 +431,14 @@ class _Reader:
         return tuple(dict.fromkeys(names))
 
     def groups(self) -> tuple[VippyGroup, ...]:
-        groups = map(self._group, self._list("vips", f"groups such as [{_VIP}]"))
+        groups = map(self._group, self._list("vips", f"groups such as [{_EXAMPLE_VIP}]"))
         return tuple(filter(None, groups))
 
     def numbers(self) -> dict[str, float]:
         numbers = {}
-        for key in filter(self._keys.__contains__, _NUMBERS):
+        for key in _NUMBERS:
+            if key not in self._keys:
+                continue
             number = _number(self._keys[key].value)
             if not 0 <= number < math.inf:
                 self._refuse(self._keys[key], f"{key} must be a number that is not negative")
@@ -412,30 +446,34 @@ class _Reader:
                 numbers[key] = number
         return numbers
 
-    def _list(self, key: str, what: str) -> list[Located]:
-        found = self._keys.get(key, self._absent)
-        if isinstance(found.value, list) and found.value:
-            return found.value
-        self._refuse(found, f"{key} is missing or empty; it must be a list of {what}")
+    def _list(self, key: str, description: str) -> list[Located]:
+        located = self._keys.get(key, self._absent)
+        if isinstance(located.value, list) and located.value:
+            return located.value
+        self._refuse(located, f"{key} is missing or empty; it must be a list of {description}")
         return []
 
     def _group(self, group: Located) -> VippyGroup | None:
-        items = group.value if isinstance(group.value, list) else []
+        elements = group.value if isinstance(group.value, list) else []
         preferred = None
-        if items and isinstance(items[0].value, str):
-            preferred = items[0].value
-            items = items[1:]
-        if not items:
-            self._refuse(group, f"expected a group with at least one address, such as [{_VIP}]")
+        if elements and isinstance(elements[0].value, str):
+            preferred = elements[0].value
+            elements = elements[1:]
+        if not elements:
+            self._refuse(
+                group, f"expected a group with at least one address, such as [{_EXAMPLE_VIP}]"
+            )
             return None
-        return VippyGroup(group.location, preferred, tuple(filter(None, map(self._address, items))))
+        return VippyGroup(
+            group.location, preferred, tuple(filter(None, map(self._address, elements)))
+        )
 
-    def _address(self, item: Located) -> VippyAddress | None:
-        if not isinstance(item.value, dict) or "ip" not in item.value:
-            self._refuse(item, f"expected an address such as {_VIP}")
+    def _address(self, element: Located) -> VippyAddress | None:
+        if not isinstance(element.value, dict) or "ip" not in element.value:
+            self._refuse(element, f"expected an address such as {_EXAMPLE_VIP}")
             return None
-        ip = item.value["ip"]
-        interface = item.value.get("interface", self._absent)
+        ip = element.value["ip"]
+        interface = element.value.get("interface", self._absent)
         try:
             address = ip_interface(str(ip.value))
         except ValueError:
@@ -450,7 +488,7 @@ class _Reader:
             return None
         if mistake := interface_mistake(interface.value or ""):
             self._refuse(interface, mistake)
-        return VippyAddress(address, interface.value or None, item.value)
+        return VippyAddress(address, interface.value or None, element.value)
 
     def _refuse(self, where: Located, message: str) -> None:
         self.obstacles.append(Obstacle(where.location, message))

@@ -1,4 +1,7 @@
-"""Parsing of vippy.conf: JSON, or a JavaScript literal as in vippy's manual, with line numbers."""
+"""Parses vippy.conf into values with line numbers, for `vippy`.
+
+The file is JSON, or a JavaScript literal as in vippy's manual.
+"""
 
 from __future__ import annotations
 
@@ -67,10 +70,13 @@ def _tokens(text: str, path: str) -> Iterator[_Token]:
         if match[0] == "/*":
             raise ImportRefused.at(location, "a comment is never closed; add */")
         yield _Token(location, match.lastgroup or "", match[0])
-    yield _Token(Location(path, line - text.endswith("\n")), "end", "")
+    last_line = line - 1 if text.endswith("\n") else line
+    yield _Token(Location(path, last_line), "end", "")
 
 
 class _Parser:
+    """A recursive-descent parser with one token of lookahead, `_next`."""
+
     def __init__(self, text: str, path: str) -> None:
         self._lines = text.split("\n")
         self._tokens = _tokens(text, path)
@@ -139,24 +145,32 @@ class _Parser:
         return token
 
     def _accept(self, symbol: str) -> bool:
-        return self._next.text == symbol and bool(self._take())
+        """Consume the next token if it is this symbol, and return whether it was."""
+        if self._next.text != symbol:
+            return False
+        self._take()
+        return True
 
     def _unexpected(self, expected: str) -> ImportRefused:
+        """Return the error for the next token, or for an unfilled template on its line."""
         location = self._next.location
         # The offending text is not shown, because it may be the secret.
-        found = "the file ends" if self._next.kind == "end" else "syntax error"
+        problem = "the file ends" if self._next.kind == "end" else "syntax error"
         line = self._lines[location.line - 1]
-        near_secret = SECRET in line or SECRET in self._lines[max(location.line - 2, 0)]
+        previous_line = self._lines[max(location.line - 2, 0)]
+        near_secret = SECRET in line or SECRET in previous_line
         templates = template_mistakes("" if near_secret else line)
-        return ImportRefused.at(location, next(templates, f"{found}; expected {expected}"))
+        return ImportRefused.at(location, next(templates, f"{problem}; expected {expected}"))
 
 
 def _string(token: _Token) -> str:
+    """Return the value of a string token. Refuse one that contains an unfilled template."""
+
     def unescaped(match: re.Match[str]) -> str:
         digits = match[1] or match[2]
         return chr(int(digits, 16)) if digits else _ESCAPES.get(match[3], match[3])
 
-    for mistake in template_mistakes(token.text):
+    if mistake := next(template_mistakes(token.text), None):
         raise ImportRefused.at(token.location, mistake)
     text = _ESCAPE.sub(unescaped, token.text[1:-1])
     # Escapes are UTF-16 code units, so pairs of them must be joined.

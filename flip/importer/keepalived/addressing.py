@@ -1,4 +1,9 @@
-"""The `data` and `config` of a system, with per-server settings where the nodes differ."""
+"""Builds the `data` and `config` of a system from the addresses, routes and rules of its nodes.
+
+flip can have a setting in three places: the system's `config`, a server's override, and a data
+point's `config`. `add_addresses`, which `conversion` calls, uses the most general place that gives
+each address on each node the value that it had in keepalived.
+"""
 
 from __future__ import annotations
 
@@ -14,39 +19,52 @@ from flip.importer.keepalived.resources import VirtualAddress
 from flip.importer.keepalived.routing import VirtualRoute
 from flip.importer.model import ImportedSystem
 
-ByNode = dict[str, Any]
+ByNode = dict[str, Any]  # the values of one setting, by node ID; None stands for its default
 
 
 def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> None:
     """Add the addresses, routes, rules and announcements of a plan to its system."""
-    vips: dict[str, dict[str, VirtualAddress]] = {}
-    for node, instances in plan.everywhere.items():
-        for instance in instances:
-            for ip, address in instance.addresses.items():
-                other = vips.setdefault(ip, {}).setdefault(node, address)
-                if other is not address:
-                    ledger.refuse(
-                        address.directive.location,
-                        f"{ip} is also at {other.directive.location}, but a system can have it on"
-                        " only one link; take one instance out of the sync group",
-                    )
-    points: dict[str, dict[str, Any]] = {ip: {} for ip in vips}
-    # Only IPv4 has labels. The first address sets the system's, so prefer one without any.
-    ipv4 = [(ip, by_node) for ip, by_node in vips.items() if ":" not in ip]
-    ipv4.sort(key=lambda item: any(address.label for address in item[1].values()))
+    vips = _vips(ledger, plan)
+    point_configs: dict[str, dict[str, Any]] = {ip: {} for ip in vips}
     for setting in ("interface", "label", "virtual_mac", "prefix"):
-        if concerned := dict(ipv4) if setting == "label" else vips:
-            _place(ledger, system, setting, concerned, points)
+        concerned = _for_labels(vips) if setting == "label" else vips
+        if concerned:
+            _place(ledger, system, setting, concerned, point_configs)
     data: list[Any] = []
-    for ip, config in points.items():
+    for ip, config in point_configs.items():
         id = f"{ip}/{config.pop('prefix')}" if "prefix" in config else ip
         data.append({"id": id, "config": config} if config else id)
     system.settings["data"] = data
     nodes = plan.everywhere
     _set(system, "unwatched_links", {node: _unwatched(plan, node) for node in nodes})
-    _set(system, "announce", {node: _announce(ledger, own) for node, own in nodes.items()})
+    _set(system, "announce", {node: _announce(ledger, nodes[node]) for node in nodes})
     _set(system, "routes", {node: _routes(ledger, plan, node) for node in nodes})
-    _set(system, "rules", {node: _rules(own) for node, own in nodes.items()})
+    _set(system, "rules", {node: _rules(nodes[node]) for node in nodes})
+
+
+def _vips(ledger: Ledger, plan: SystemPlan) -> dict[str, dict[str, VirtualAddress]]:
+    """Return the addresses of a system by IP and node. Refuse one that a node has twice."""
+    vips: dict[str, dict[str, VirtualAddress]] = {}
+    for node in plan.everywhere:
+        for address in plan.vips(node):
+            first = vips.setdefault(address.ip, {}).setdefault(node, address)
+            if first is not address:
+                ledger.refuse(
+                    address.directive.location,
+                    f"{address.ip} is also at {first.directive.location}, but a system can have it"
+                    " on only one link; take one instance out of the sync group",
+                )
+    return vips
+
+
+def _for_labels(vips: dict[str, dict[str, VirtualAddress]]) -> dict[str, dict[str, VirtualAddress]]:
+    """Return the IPv4 addresses, which alone can have labels.
+
+    The first address sets the system's label, so those without any come first.
+    """
+    ipv4 = [ip for ip in vips if ":" not in ip]
+    ipv4.sort(key=lambda ip: any(address.label for address in vips[ip].values()))
+    return {ip: vips[ip] for ip in ipv4}
 
 
 def _place(
@@ -54,7 +72,7 @@ def _place(
     system: ImportedSystem,
     setting: str,
     vips: Mapping[str, Mapping[str, VirtualAddress]],
-    points: Mapping[str, dict[str, Any]],
+    point_configs: Mapping[str, dict[str, Any]],
 ) -> None:
     """Write a setting of the addresses into the system, its servers and its data points.
 
@@ -66,29 +84,53 @@ def _place(
         for ip, by_node in vips.items()
     }
     varying = [ip for ip, by_node in values.items() if len({*by_node.values()}) > 1]
-    shared = values[varying[0] if varying else next(iter(values))]
-    # No setting of a data point restores the default.
-    unset = any(by_node != shared and None in by_node.values() for by_node in values.values())
-    conflict = any(values[ip] != shared for ip in varying) or (varying and unset)
+    shared = _shared_values(ledger, setting, vips, values, varying)
+    _set(system, setting, shared)
+    for ip, by_node in values.items():
+        value = next(iter(by_node.values()))
+        if by_node != shared and ip not in varying and value is not None:
+            point_configs[ip][setting] = value
+
+
+def _shared_values(
+    ledger: Ledger,
+    setting: str,
+    vips: Mapping[str, Mapping[str, VirtualAddress]],
+    values: Mapping[str, ByNode],
+    varying: Sequence[str],
+) -> ByNode:
+    """Return the values for the system or its servers; none if only data points get the setting.
+
+    :param values: those of each address, by IP.
+    :param varying: the IPs whose value differs between the nodes.
+    """
+    shared = values[varying[0]] if varying else next(iter(values.values()))
+    # A data point can override a shared value, but not with the default.
+    needs_default = any(
+        by_node != shared and None in by_node.values() for by_node in values.values()
+    )
+    if not varying:
+        return {} if needs_default or setting == "prefix" else shared
+    conflict = needs_default or any(values[ip] != shared for ip in varying)
     if conflict and setting == "interface":
-        shared = {}
         ledger.action(
             "confirm the interfaces",
             "The nodes have different names for several interfaces, so each node uses the"
             " interface in the subnet of the address. 'flip check' reports it if there is none.",
             *(address.directive for ip in varying for address in vips[ip].values()),
         )
-    elif conflict or (varying and setting == "virtual_mac"):
-        one, *others = vips[varying[-1]].values()
-        other = next(it for it in others if getattr(it, setting) != getattr(one, setting))
-        ledger.disagree(one.directive, other.directive, f"the {setting} of {one.ip}")
-    elif not varying and (unset or setting == "prefix"):
-        shared = {}
-    _set(system, setting, shared)
-    for ip, by_node in values.items():
-        value = next(iter(by_node.values()))
-        if by_node != shared and ip not in varying and value is not None:
-            points[ip][setting] = value
+        return {}
+    if conflict or setting == "virtual_mac":
+        _refuse_difference(ledger, setting, vips[varying[-1]].values())
+    return shared
+
+
+def _refuse_difference(ledger: Ledger, setting: str, addresses: Iterable[VirtualAddress]) -> None:
+    """Refuse the first two nodes that give one address different values of a setting."""
+    first, *others = addresses
+    value = getattr(first, setting)
+    different = next(address for address in others if getattr(address, setting) != value)
+    ledger.disagree(first.directive, different.directive, f"the {setting} of {first.ip}")
 
 
 def _set(system: ImportedSystem, setting: str, values: ByNode) -> None:
@@ -96,38 +138,50 @@ def _set(system: ImportedSystem, setting: str, values: ByNode) -> None:
     first = next(iter(values.values()), None)
     if any(value != first for value in values.values()):
         for node, value in values.items():
-            if value or value is False:
+            if _is_explicit(value):
                 system.overrides.setdefault(node, {})[setting] = value
-    elif first or first is False:
+    elif _is_explicit(first):
         system.settings["config"][setting] = first
 
 
+def _is_explicit(value: object) -> bool:
+    """Return whether a value must be written. None and empty values are defaults; False is not."""
+    return bool(value) or value is False
+
+
 def _unwatched(plan: SystemPlan, node: str) -> list[str]:
-    used = {it.interface for one in plan.everywhere[node] for it in one.addresses.values()}
+    used = {address.interface for address in plan.vips(node)}
     return sorted(used - plan.watched(node))
 
 
 def _announce(ledger: Ledger, instances: Sequence[Instance]) -> dict[str, int]:
-    if any(one.announce != instances[0].announce for one in instances):
+    """Merge the `announce` settings of a node's instances; the first value of each wins."""
+    if any(instance.announce != instances[0].announce for instance in instances):
         ledger.difference(
             "announcements",
             "These instances of a sync group differ in garp_master_delay or garp_master_refresh."
             " flip announces all their addresses alike, with the first value of each.",
-            *(one.directive for one in instances),
+            *(instance.directive for instance in instances),
         )
-    return {name: value for one in reversed(instances) for name, value in one.announce.items()}
+    return {
+        name: value for instance in reversed(instances) for name, value in instance.announce.items()
+    }
 
 
 def _rules(instances: Sequence[Instance]) -> list[str]:
-    return [*dict.fromkeys(rule.text for one in instances for rule in one.routes["rules"])]
+    return [
+        *dict.fromkeys(rule.text for instance in instances for rule in instance.routes["rules"])
+    ]
 
 
 def _routes(ledger: Ledger, plan: SystemPlan, node: str) -> list[str]:
+    """Return the `routes` of a node, each with the source and interface that it needs there."""
     instances = plan.everywhere[node]
-    vips = {ip: address for one in instances for ip, address in one.addresses.items()}
+    vips = {address.ip: address for address in plan.vips(node)}
     texts = []
     subnets = _VipSubnets(vips.values())
-    for route in (route for one in instances for route in one.routes["routes"]):
+    routes = [route for instance in instances for route in instance.routes["routes"]]
+    for route in routes:
         text = route.text
         if node in plan.assumed and "src" in route.words and route.words["src"] not in vips:
             text = _with_own_source(ledger, plan, node, route)
@@ -147,10 +201,12 @@ def _with_own_source(ledger: Ledger, plan: SystemPlan, node: str, route: Virtual
         route.directive,
     )
     words = route.text.split()
-    own = plan.addresses[node]
+    node_ip = plan.addresses[node]
     source = str(route.words["src"])
-    if source == plan.addresses[next(iter(plan.instances))] and (":" in own) == (":" in source):
-        words[words.index("src") + 1] = own
+    file_node_ip = plan.addresses[next(iter(plan.instances))]
+    same_ip_version = (":" in node_ip) == (":" in source)
+    if source == file_node_ip and same_ip_version:
+        words[words.index("src") + 1] = node_ip
     return " ".join(words)
 
 
@@ -163,12 +219,12 @@ class _VipSubnets:
     def __init__(self, vips: Iterable[VirtualAddress]) -> None:
         self.interfaces: set[str] = set()
         self._by_prefix: dict[int, dict[object, set[str]]] = {}
-        for one in vips:
-            self.interfaces.add(one.interface)
-            if one.prefix:
-                networks = self._by_prefix.setdefault(one.prefix, {})
-                network = ip_network((one.ip, one.prefix), strict=False)
-                networks.setdefault(network, set()).add(one.interface)
+        for vip in vips:
+            self.interfaces.add(vip.interface)
+            if vip.prefix:
+                networks = self._by_prefix.setdefault(vip.prefix, {})
+                network = ip_network((vip.ip, vip.prefix), strict=False)
+                networks.setdefault(network, set()).add(vip.interface)
 
     def reaching(self, ip: str) -> set[str]:
         """Return up to two interfaces per prefix length whose subnet contains an address."""
@@ -183,8 +239,8 @@ class _VipSubnets:
 
 def _device(ledger: Ledger, route: VirtualRoute, subnets: _VipSubnets) -> str:
     """Return what to append to a route whose interface keepalived leaves to the kernel."""
-    near = subnets.reaching(str(route.words["via"]))
-    if len(near) != 1:
+    candidates = subnets.reaching(str(route.words["via"]))
+    if len(candidates) != 1:
         ledger.action(
             "confirm the route",
             "Without dev, flip installs a route on the interface of the addresses. If the gateway"
@@ -192,4 +248,4 @@ def _device(ledger: Ledger, route: VirtualRoute, subnets: _VipSubnets) -> str:
             route.directive,
         )
         return ""
-    return "" if near == subnets.interfaces else f" dev {near.pop()}"
+    return "" if candidates == subnets.interfaces else f" dev {candidates.pop()}"

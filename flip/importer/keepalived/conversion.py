@@ -1,9 +1,14 @@
-"""Conversion of the keepalived files of one node or of all nodes to a flip cluster."""
+"""Converts the keepalived files of one node, or of all nodes, to a flip cluster.
+
+`flip import` calls `convert`. It reads each file, matches the instances of the nodes into virtual
+routers, and makes one failover system of each sync group and of each router outside a group.
+Mistakes are collected in the ledger, so that the operator sees as many as possible at once.
+"""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from flip.importer import syntax
@@ -28,6 +33,8 @@ from flip.importer.source import ImportRefused, Location, Obstacle
 DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
 FASTEST_TIMING = {"gossip_interval": 100, "ping_timeout": 300}  # reliable on a quiet LAN
 SHORTEST_LEASE = 3  # seconds
+
+_ParsedFile = tuple[str, str | None, syntax.KeepalivedFile]  # path, `@ID` host and contents
 
 
 def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
@@ -57,13 +64,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     lease = _add_timing(ledger, conversion, elections)
     if realtime := max(file.realtime for file in files):
         conversion.settings["realtime"] = realtime
-    plans: dict[str, SystemPlan] = {}
-    for group in groups:
-        plan = _plan(group, nodes, plans)
-        if any(instance.addresses for instance in plan.model):
-            plans[plan.name] = plan
-        else:
-            _leave_out(ledger, plan)
+    plans = _plans(ledger, groups, nodes)
     scripts = ScriptConversion(ledger, options)
     services = units.exclusive(map(units.service, plans.values()))
     for plan, service in zip(plans.values(), services, strict=True):
@@ -78,35 +79,63 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     return conversion
 
 
-def _parse(paths: Sequence[str], count: int) -> list[tuple[str, str | None, syntax.KeepalivedFile]]:
+def _plans(
+    ledger: Ledger, groups: Sequence[Sequence[Router]], nodes: Nodes
+) -> dict[str, SystemPlan]:
+    """Return a plan for each group of routers that has an address, by system name."""
+    plans: dict[str, SystemPlan] = {}
+    for group in groups:
+        plan = _plan(group, nodes, plans)
+        if any(instance.addresses for instance in plan.model):
+            plans[plan.name] = plan
+        else:
+            _leave_out(ledger, plan)
+    return plans
+
+
+def _parse(paths: Sequence[str], count: int) -> list[_ParsedFile]:
     """Parse each file, and a file with `@ID` lines once for each of at least `count` hosts."""
-    found: list[tuple[str, str | None, syntax.KeepalivedFile]] = []
+    parsed_files: list[_ParsedFile] = []
     obstacles: list[Obstacle] = []
     for path in paths:
         try:
-            hosts: list[str | None] = [*syntax.host_ids(path)]
-            if hosts and len(paths) > 1:
-                problem = "has @ lines, so it describes all nodes; import it alone"
-                raise ImportRefused.at(Location(path), problem)
-            if max(len(hosts), len(paths), count) > MAX_NODES:
-                raise ImportRefused.at(None, f"the files describe more than {MAX_NODES} nodes")
-            # None is a host that no line names.
-            hosts += [None] * (max(2, count) - len(hosts) if hosts else 1)
-            found += ((path, host, syntax.parse(path, host)) for host in hosts)
+            for host in _hosts(path, len(paths), count):
+                parsed_files.append((path, host, syntax.parse(path, host)))
         except ImportRefused as error:
             obstacles += error.obstacles
-    readers: dict[str, str] = {}
-    for path, _, parsed in found:
-        for file in parsed.files:
-            if (other := readers.setdefault(file, path)) != path:
-                problem = (
-                    f"reads {file}, and so does {other}, but each host has its own; copy each"
-                    " host's /etc/keepalived to a separate directory"
-                )
-                obstacles.append(Obstacle(Location(path), problem))
+    obstacles += _shared_includes(parsed_files)
     if obstacles:
         raise ImportRefused(obstacles)
-    return found
+    return parsed_files
+
+
+def _hosts(path: str, file_count: int, node_count: int) -> list[str | None]:
+    """Return the hosts for which to parse a file. None is a host that no `@ID` line names."""
+    hosts: list[str | None] = [*syntax.host_ids(path)]
+    if hosts and file_count > 1:
+        problem = "has @ lines, so it describes all nodes; import it alone"
+        raise ImportRefused.at(Location(path), problem)
+    if max(len(hosts), file_count, node_count) > MAX_NODES:
+        raise ImportRefused.at(None, f"the files describe more than {MAX_NODES} nodes")
+    if not hosts:
+        return [None]
+    while len(hosts) < max(2, node_count):
+        hosts.append(None)
+    return hosts
+
+
+def _shared_includes(parsed_files: Sequence[_ParsedFile]) -> Iterator[Obstacle]:
+    """Yield an obstacle for each file that the configurations of two hosts both read."""
+    readers: dict[str, str] = {}
+    for path, _, parsed in parsed_files:
+        for file in parsed.files:
+            first_reader = readers.setdefault(file, path)
+            if first_reader != path:
+                problem = (
+                    f"reads {file}, and so does {first_reader}, but each host has its own; copy"
+                    " each host's /etc/keepalived to a separate directory"
+                )
+                yield Obstacle(Location(path), problem)
 
 
 _WITHOUT_ADDRESS = (
@@ -136,15 +165,16 @@ def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:
 
 def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> int:
     """Match the failure detector to the fastest instance, and return the kernel lease in ms."""
-    fastest = min(elections, key=lambda one: one.interval * one.missed)
+    fastest = min(elections, key=lambda election: election.interval * election.missed)
     silence = fastest.interval * fastest.missed
     wanted = {"gossip_interval": fastest.interval, "ping_timeout": silence / 2}
     timing = {name: max(round(wanted[name] * 1000), FASTEST_TIMING[name]) for name in wanted}
     if timing != DEFAULT_TIMING:
         conversion.settings |= timing
         conversion.comments["gossip_interval"] = f"From advert_int {fastest.interval:g}."
-    interval, timeout = (value / 1000 for value in timing.values())
-    slowest = max(one.interval * (one.missed + 1) for one in elections)
+    interval = timing["gossip_interval"] / 1000
+    timeout = timing["ping_timeout"] / 1000
+    slowest = max(election.interval * (election.missed + 1) for election in elections)
     lease = max(SHORTEST_LEASE, math.ceil(2 * timeout))
     ledger.difference(
         "failover time",
@@ -157,12 +187,10 @@ def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Elec
 
 def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPlan]) -> SystemPlan:
     leader = matching.first(routers[0])
-    return SystemPlan(
-        unique_name((leader.group or leader).name, taken),
-        {nodes.ids[file]: tuple(router[file] for router in routers) for file in routers[0]},
-        tuple(id for id in nodes.addresses if id not in nodes.ids.values()),
-        nodes.addresses,
-    )
+    name = unique_name((leader.group or leader).name, taken)
+    instances = {nodes.ids[file]: tuple(router[file] for router in routers) for file in routers[0]}
+    without_file = tuple(id for id in nodes.addresses if id not in nodes.ids.values())
+    return SystemPlan(name, instances, without_file, nodes.addresses)
 
 
 def _system(
@@ -170,7 +198,11 @@ def _system(
 ) -> tuple[ImportedSystem, dict[str, health.Tracked]]:
     """Return a system without its notify scripts, and the trackers of each of its checks."""
     tracked = health.tracked(ledger, plan, service)
-    weights = {name: one for name, one in tracked.items() if any(it.weight for it in one.values())}
+    weights = {
+        name: by_node
+        for name, by_node in tracked.items()
+        if any(tracker.weight for tracker in by_node.values())
+    }
     ranking = Ranking(ledger, plan, weights)
     settings: dict[str, Any] = {
         "provider": "address",
@@ -179,26 +211,53 @@ def _system(
         "config": {},
     }
     system = ImportedSystem(settings, tuple(plan.everywhere), origin=plan.causes[0].location)
-    places = " and ".join(dict.fromkeys(str(one.location) for one in plan.causes))
+    places = " and ".join(dict.fromkeys(str(cause.location) for cause in plan.causes))
     system.comments[()] = f"From {plan.causes[0].keyword} at {places}."
     system.comments["order",] = _order_comment(plan, ranking)
     add_addresses(ledger, plan, system)
     settings["config"]["kernel_lease"] = lease
     if service:
-        settings["units"] = [*service.units]
-        system.comments["units",] = (
-            "Started before the VIPs. After an edit, run 'flip allow' as root."
-        )
-        if len(settings["data"]) > 1:
-            settings["data"] = [settings["data"]]
-    if (failback := ranking.failback()) != "auto":
-        settings["failback"] = failback
-        system.comments["failback",] = (
-            "A node that returns stays a standby until 'flip undrain', or until the owner fails."
-            if failback == "manual"
-            else "From preempt_delay, in milliseconds."
-        )
+        _add_units(system, service)
+    _add_failback(system, ranking)
     checks = health.checks(ledger, plan, tracked, ranking)
+    _add_checks(ledger, plan, system, checks, tracked)
+    for node in plan.everywhere:
+        for owner in plan.owners(node):
+            ledger.converted(owner.directive, f"system {plan.name}")
+    _ask_for_confirmation(ledger, plan, ranking)
+    return system, {name: tracked[name] for name in checks}
+
+
+def _add_units(system: ImportedSystem, service: Service) -> None:
+    """Add the units, and make the addresses one group, so that they stay with the units."""
+    settings = system.settings
+    settings["units"] = [*service.units]
+    system.comments["units",] = "Started before the VIPs. After an edit, run 'flip allow' as root."
+    if len(settings["data"]) > 1:
+        settings["data"] = [settings["data"]]
+
+
+def _add_failback(system: ImportedSystem, ranking: Ranking) -> None:
+    failback = ranking.failback()
+    if failback == "auto":  # the default
+        return
+    system.settings["failback"] = failback
+    system.comments["failback",] = (
+        "A node that returns stays a standby until 'flip undrain', or until the owner fails."
+        if failback == "manual"
+        else "From preempt_delay, in milliseconds."
+    )
+
+
+def _add_checks(
+    ledger: Ledger,
+    plan: SystemPlan,
+    system: ImportedSystem,
+    checks: Mapping[str, dict[str, Any]],
+    tracked: Mapping[str, health.Tracked],
+) -> None:
+    """Add the checks and `all_unfit` to a system, and report how their timing differs."""
+    settings = system.settings
     if checks:
         settings["check"] = [*checks.values()]
     for name, check in checks.items():
@@ -211,27 +270,27 @@ def _system(
             'flip moves the addresses as soon as a check with a "penalty" fails. keepalived\'s'
             " backups first waited for three advertisements, so a short failure moved nothing. To"
             ' ride one out, raise the check\'s "fall", or "fall_after" for a link.',
-            *(it.directive for check in penalized for it in tracked[check["name"]].values()),
+            *(
+                tracker.directive
+                for check in penalized
+                for tracker in tracked[check["name"]].values()
+            ),
         )
-    if len(penalized) < len(checks) or _has_partial_faults(plan):
+    has_fatal_check = len(penalized) < len(checks)
+    if has_fatal_check or _has_partial_faults(plan):
         settings["all_unfit"] = "release"
         system.comments["all_unfit",] = (
             'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
         )
-    for node in plan.everywhere:
-        for owner in plan.owners(node):
-            ledger.converted(owner.directive, f"system {plan.name}")
-    _ask_for_confirmation(ledger, plan, ranking)
-    return system, {name: tracked[name] for name in checks}
 
 
 def _has_partial_faults(plan: SystemPlan) -> bool:
     """Return whether a node that loses a watched link still has addresses on a working one."""
-    return any(
-        plan.watched(node)
-        and len({it.interface for one in own for it in one.addresses.values()}) > 1
-        for node, own in plan.everywhere.items()
-    )
+    for node in plan.everywhere:
+        interfaces = {address.interface for address in plan.vips(node)}
+        if plan.watched(node) and len(interfaces) > 1:
+            return True
+    return False
 
 
 def _order_comment(plan: SystemPlan, ranking: Ranking) -> str:

@@ -1,4 +1,8 @@
-"""What keepalived corrects or disables after reading an instance, given its other settings."""
+"""Reproduces what keepalived rounds, ignores or disables after it has read an instance.
+
+The import uses these functions to convert what keepalived does, not what its file seems to say.
+Those about scripts look at the accounts and files of this host.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +27,13 @@ _ADDRESS_SETTINGS = ("unicast_src_ip", "mcast_src_ip", "mcast_dst_ip")
 
 def ip_version(directives: Iterable[Directive]) -> int:
     """Return the IP version of an instance, which the first address in its block decides."""
-    for one in directives:
-        if one.keyword == "native_ipv6":
+    for directive in directives:
+        if directive.keyword == "native_ipv6":
             return 6
-        if one.keyword in _ADDRESS_LISTS and one.block:
-            return 6 if ":" in one.block[0].keyword else 4
-        if one.keyword in _ADDRESS_SETTINGS and one.words[1:]:
-            return 6 if ":" in one.words[1] else 4
+        if directive.keyword in _ADDRESS_LISTS and directive.block:
+            return 6 if ":" in directive.block[0].keyword else 4
+        if directive.keyword in _ADDRESS_SETTINGS and directive.words[1:]:
+            return 6 if ":" in directive.words[1] else 4
     return 4
 
 
@@ -45,8 +49,9 @@ def virtual_mac(word: str, router: int) -> str | None:
     if not _MAC.fullmatch(word):
         return None
     octets = [int(octet, 16) for octet in word.rstrip(":").split(":")]
-    mac = bytes([*octets, router][:6]).hex(":")
-    return None if octets[0] & 1 or mac.startswith(_RESERVED_MACS) else mac
+    mac = bytes([*octets, router][:6]).hex(":")  # the router ID completes five octets
+    is_multicast = octets[0] & 1
+    return None if is_multicast or mac.startswith(_RESERVED_MACS) else mac
 
 
 def default_account() -> str:
@@ -65,14 +70,15 @@ def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
     """
     account, _, group = (user or DEFAULT_ACCOUNT).partition(":")
     try:
-        found = pwd.getpwnam(account)
+        entry = pwd.getpwnam(account)
     except (KeyError, ValueError):
         return f"the account {account} does not exist" if user or secure else None
     try:
-        gid = grp.getgrnam(group).gr_gid if group else found.pw_gid
+        gid = grp.getgrnam(group).gr_gid if group else entry.pw_gid
     except (KeyError, ValueError):
         return f"the group {group} does not exist"
-    if secure and 0 in (found.pw_uid, gid) and os.path.isabs(program):
+    runs_as_root = entry.pw_uid == 0 or gid == 0
+    if secure and runs_as_root and os.path.isabs(program):
         real = Path(os.path.realpath(program))
         if unsafe := next(filter(_is_unsafe, (real, *real.parents)), None):
             return f"a user other than root can modify {unsafe}"
@@ -81,15 +87,20 @@ def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
 
 def unknown_account(global_defs: Iterable[Directive]) -> str:
     """Return a `script_user` that this host lacks, or "". keepalived accepts none after it."""
-    names = (name for one in global_defs if one.keyword == "script_user" for name in one.words[1:2])
-    return next((name for name in names if why_disabled("", name, secure=False)), "")
+    for line in global_defs:
+        if line.keyword == "script_user" and len(line.words) > 1:
+            account = line.words[1]
+            if why_disabled("", account, secure=False):
+                return account
+    return ""
 
 
 def _is_unsafe(path: Path) -> bool:
+    """Return whether a user other than root can modify a file or directory."""
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return False  # the import refuses a missing program
-    writable = found.st_mode & (stat.S_IWOTH | (stat.S_IWGRP if found.st_gid else 0))
-    sticky = stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX
-    return bool(found.st_uid or (writable and not sticky))
+    writable = status.st_mode & (stat.S_IWOTH | (stat.S_IWGRP if status.st_gid else 0))
+    sticky = stat.S_ISDIR(status.st_mode) and status.st_mode & stat.S_ISVTX
+    return bool(status.st_uid or (writable and not sticky))

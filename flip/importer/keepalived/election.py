@@ -1,4 +1,11 @@
-"""The `order` and `failback` of a system, and where flip picks a different owner than VRRP."""
+"""Derives the `order` and `failback` of a system, and reports where flip picks a different owner.
+
+In VRRP, the node with the highest priority is *master*, and the weights of failed trackers change
+that priority. A node *preempts* if it takes the addresses from a working master. flip instead
+prefers the node with the lowest sum of penalties, and among equals follows `order`. To find where
+the two rules disagree, `Ranking` tries each *case*, a combination of failed checks, on each pair of
+nodes.
+"""
 
 from __future__ import annotations
 
@@ -34,13 +41,14 @@ class Ranking:
         self._ledger = ledger
         self._plan = plan
         self._weights = weights
-        self._known = sorted(plan.instances, key=self._rank, reverse=True)
+        self._with_file = sorted(plan.instances, key=self._rank, reverse=True)  # the best first
         self._refuse_crossed_group()
-        self.order = [*self._known, *plan.assumed]
-        if len(self._known) == 1 and plan.assumed:
-            (node,) = self._known
+        self.order = [*self._with_file, *plan.assumed]
+        if len(self._with_file) == 1 and plan.assumed:
+            (node,) = self._with_file
             election = plan.instances[node][0].election
-            if not election.master and election.priority <= DEFAULT_PRIORITY:
+            looks_like_backup = not election.master and election.priority <= DEFAULT_PRIORITY
+            if looks_like_backup:
                 self.order = [*plan.assumed, node]
 
     def priorities(self, node: str, failed: Sequence[str] = ()) -> list[int]:
@@ -57,11 +65,12 @@ class Ranking:
         return sorted(self.priorities(node)), ip_address(self._plan.addresses[node]).packed
 
     def _refuse_crossed_group(self) -> None:
-        for one, other in combinations(self._plan.instances.values(), 2):
-            pairs = sorted(zip(one, other, strict=True), key=_gap)
-            if _gap(pairs[0]) < 0 < _gap(pairs[-1]):
-                what = "which node has the higher priority, although they are in one sync group"
-                self._ledger.disagree(pairs[0][0].directive, pairs[-1][0].directive, what)
+        """Refuse a sync group whose instances prefer different nodes."""
+        for ours, theirs in combinations(self._plan.instances.values(), 2):
+            pairs = sorted(zip(ours, theirs, strict=True), key=_priority_gap)
+            if _priority_gap(pairs[0]) < 0 < _priority_gap(pairs[-1]):
+                subject = "which node has the higher priority, although they are in one sync group"
+                self._ledger.disagree(pairs[0][0].directive, pairs[-1][0].directive, subject)
 
     def failback(self) -> Any:
         """Return the `failback` setting, and predict where it differs from preemption."""
@@ -104,21 +113,22 @@ class Ranking:
         return {"after": round(delay * 1000)}
 
     def _delays(self) -> list[float | None]:
+        """Return the `_delay` of each pair of nodes, beginning with the two preferred ones."""
         return [self._delay(*pair) for pair in combinations(self.order, 2)] or [0]
 
     def _delay(self, better: str, worse: str) -> float | None:
         """Return the seconds until a node that returns preempts a worse one; None for never."""
-        if better in self._known and worse in self._known:
+        if better in self._with_file and worse in self._with_file:
             ours = self.priorities(better)
             if min(ours) < OWNER and not _exceeds(ours, self.priorities(worse)):
                 return None
-        return self._patience(better)
+        return self._preempt_delay(better)
 
     def preempts(self, node: str) -> bool:
         """Return whether a node ever takes the addresses from a working master."""
-        return self._patience(node) is not None
+        return self._preempt_delay(node) is not None
 
-    def _patience(self, node: str) -> float | None:
+    def _preempt_delay(self, node: str) -> float | None:
         """Return the seconds before a node preempts, or None; a group waits for all members."""
         delays = [instance.election.delay for instance in self._plan.everywhere[node]]
         return None if None in delays else max(delay or 0 for delay in delays)
@@ -137,7 +147,7 @@ class Ranking:
             )
             return names
         cases = [*_failures(names)]
-        pairs = [_Pair.of(self, *pair, cases) for pair in combinations(self._known, 2)]
+        pairs = [_Pair.of(self, *pair, cases) for pair in combinations(self._with_file, 2)]
         names = [name for name in names if any(pair.depends_on(name) for pair in pairs)]
         self._report_mismatches(pairs, cases, names)
         if names and any(self._delay(pair.better, pair.worse) is None for pair in pairs):
@@ -147,7 +157,8 @@ class Ranking:
                 " are.",
                 names,
             )
-        if names and (waiting := [id for id in self._known if self._patience(id) != 0]):
+        waiting = [id for id in self._with_file if self._preempt_delay(id) != 0]
+        if names and waiting:
             self._report(
                 f"In flip, {' or '.join(waiting)} takes over at once from an owner with a higher"
                 " penalty. In keepalived, nopreempt prevents that and preempt_delay delays it.",
@@ -161,12 +172,14 @@ class Ranking:
         """Give the simplest example for each weight that can lead to different owners."""
         manual = self._delays()[0] is None
         unexplained = {*self._weights}
-        for returned, case, pair in product((False, True), cases, pairs):
+        # The examples in which the preferred node is the owner are simpler, so they come first.
+        for preferred_owns, case, pair in product((True, False), cases, pairs):
             failed = {*case[0], *case[1]}
-            for owner in self._owners(pair) if returned else (pair.better,):
-                if unexplained & failed and (
-                    example := pair.mismatch(case, owner, checks, manual=manual)
-                ):
+            owners = (pair.better,) if preferred_owns else self._other_owners(pair)
+            for owner in owners:
+                if unexplained.isdisjoint(failed):
+                    continue
+                if example := pair.mismatch(case, owner, checks, manual=manual):
                     self._report(example, failed)
                     unexplained -= failed
 
@@ -175,7 +188,7 @@ class Ranking:
         lines = (tracker.directive for name in checks for tracker in self._weights[name].values())
         self._ledger.difference(AFTER_CHECK, text, *lines)
 
-    def _owners(self, pair: _Pair) -> tuple[str | None, ...]:
+    def _other_owners(self, pair: _Pair) -> tuple[str | None, ...]:
         """Return the other owners that a pair can start from; None is a third node that fails."""
         return (pair.worse, None) if len(self.order) > 2 else (pair.worse,)
 
@@ -193,25 +206,34 @@ def _priority(instance: Instance, down: Sequence[Mapping[str, Any]]) -> int:
     priority = instance.election.priority
     if priority == OWNER:
         return OWNER
-    own = [(tracker.name, tracker.check) for tracker in instance.trackers]
-    shared = instance.group.trackers if instance.group else ()
-    for tracker in (*instance.trackers, *(it for it in shared if (it.name, it.check) not in own)):
-        priority += tracker.bonus - (abs(tracker.weight) if tracker.check in down else 0)
+    trackers = [*instance.trackers]
+    if instance.group:
+        listed = [(tracker.name, tracker.check) for tracker in instance.trackers]
+        for tracker in instance.group.trackers:
+            if (tracker.name, tracker.check) not in listed:
+                trackers.append(tracker)
+    for tracker in trackers:
+        priority += tracker.bonus
+        if tracker.check in down:
+            priority -= abs(tracker.weight)
     return min(max(priority, 1), OWNER - 1)
 
 
 def _exceeds(ours: Sequence[int], theirs: Sequence[int]) -> bool:
     """Return whether each instance of a group would win its election, as a takeover needs."""
-    return all(one > other for one, other in zip(ours, theirs, strict=True))
+    return all(
+        our_priority > their_priority
+        for our_priority, their_priority in zip(ours, theirs, strict=True)
+    )
 
 
-def _gap(pair: tuple[Instance, Instance]) -> int:
+def _priority_gap(pair: tuple[Instance, Instance]) -> int:
     return pair[0].election.priority - pair[1].election.priority
 
 
 def _failures(names: Sequence[str]) -> Iterator[Failures]:
     """Yield every combination of failed checks on two nodes, the simplest first."""
-    subsets = [some for size in range(len(names) + 1) for some in combinations(names, size)]
+    subsets = [subset for size in range(len(names) + 1) for subset in combinations(names, size)]
     yield from sorted(product(subsets, subsets), key=lambda case: len(case[0]) + len(case[1]))
 
 
@@ -229,13 +251,18 @@ class _Pair:
 
     @classmethod
     def of(cls, ranking: Ranking, better: str, worse: str, cases: Sequence[Failures]) -> _Pair:
+        """Work out which of two nodes has the higher priorities in each case."""
         priorities = cache(ranking.priorities)
         leaders = dict[Failures, str | None]()
         for case in cases:
-            ours, theirs = map(priorities, (better, worse), case)
-            leaders[case] = (
-                better if _exceeds(ours, theirs) else worse if _exceeds(theirs, ours) else None
-            )
+            ours = priorities(better, case[0])
+            theirs = priorities(worse, case[1])
+            if _exceeds(ours, theirs):
+                leaders[case] = better
+            elif _exceeds(theirs, ours):
+                leaders[case] = worse
+            else:
+                leaders[case] = None
         return cls(ranking, better, worse, leaders)
 
     def elected(self, case: Failures, owner: str | None) -> str | None:
@@ -246,7 +273,8 @@ class _Pair:
 
     def depends_on(self, name: str) -> bool:
         """Return whether a check can take the addresses from a lasting master in keepalived."""
-        masters = {self.elected(((), ()), node) for node in (self.better, self.worse)}
+        all_healthy: Failures = ((), ())
+        masters = {self.elected(all_healthy, node) for node in (self.better, self.worse)}
         return any(
             self.elected((ours, theirs), master)
             != self.elected((_without(name, ours), _without(name, theirs)), master)
@@ -263,10 +291,12 @@ class _Pair:
         :param manual: whether a node that returns waits for the owner.
         """
         nodes = (self.better, self.worse)
-        noticed = ([name for name in failed if name in checks] for failed in case)
-        ours, theirs = map(self.ranking.penalties, nodes, noticed)
-        stays = manual and owner == self.worse and theirs == ours
-        chosen = self.worse if theirs < ours or stays else self.better
+        better_penalty, worse_penalty = (
+            self.ranking.penalties(node, [name for name in failed if name in checks])
+            for node, failed in zip(nodes, case, strict=True)
+        )
+        stays = manual and owner == self.worse and worse_penalty == better_penalty
+        chosen = self.worse if worse_penalty < better_penalty or stays else self.better
         elected = self.elected(case, owner)
         if elected in (chosen, None):
             return None
@@ -284,4 +314,4 @@ class _Pair:
 
 
 def _without(name: str, names: Sequence[str]) -> tuple[str, ...]:
-    return tuple(one for one in names if one != name)
+    return tuple(failed for failed in names if failed != name)

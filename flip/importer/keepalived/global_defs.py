@@ -50,14 +50,15 @@ class GlobalDefs:
         sections = top.take("global_defs")
         for section in sections:
             ledger.not_needed(section, "see its entries")
-        lines = [one for section in sections for one in section.block or ()]
+        lines = [line for section in sections for line in section.block or ()]
         block = Block(ledger, lines, sections=sections)
+        # After a `script_user` that does not exist, keepalived accepts no other.
         winners = {"script_user": corrections.unknown_account(lines)} if on_node else {}
         self._lines: dict[str, Directive] = {}
         for keyword, (values, reason) in _SETTINGS.items():
-            if found := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
-                self._lines[keyword] = found
-                ledger.not_needed(found, reason)
+            if setting := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
+                self._lines[keyword] = setting
+                ledger.not_needed(setting, reason)
         priority, line = block.number("vrrp_rt_priority", 1, 99)
         self.realtime = int(priority or 0)
         if line:
@@ -70,14 +71,14 @@ class GlobalDefs:
 
     def value(self, keyword: str) -> str | None:
         """Return the first value of a keyword."""
-        found = self.line(keyword)
-        return found.words[1] if found and len(found.words) > 1 else None
+        line = self.line(keyword)
+        return line.words[1] if line and len(line.words) > 1 else None
 
     @property
     def script_user(self) -> str | None:
         """The default account of scripts, as "USER" or "USER:GROUP"."""
-        found = self.line("script_user")
-        return ":".join(found.words[1:3]) if found else None
+        line = self.line("script_user")
+        return ":".join(line.words[1:3]) if line else None
 
 
 def _report_late_defaults(ledger: Ledger, top: Sequence[Directive]) -> None:
@@ -86,9 +87,11 @@ def _report_late_defaults(ledger: Ledger, top: Sequence[Directive]) -> None:
     At its start, keepalived reads `global_defs` in a pass of its own. A reload has only one pass.
     """
     above: set[str] = set()
-    for one in top:
-        above.add(one.keyword)
-        for line in (one.block or ()) if one.keyword == "global_defs" else ():
+    for directive in top:
+        above.add(directive.keyword)
+        if directive.keyword != "global_defs":
+            continue
+        for line in directive.block or ():
             if above & _COPIED_BY.get(line.keyword, set()):
                 ledger.difference(
                     "global_defs below other blocks",

@@ -1,4 +1,13 @@
-"""The `check` list of a system, from what its instances track on each node."""
+"""Builds the `check` list of a system from what its keepalived instances track.
+
+A *tracker* is a script, process or interface that one node tracks. Each node of keepalived has its
+own file, but all nodes of flip share one list of checks. `conversion` therefore calls two steps:
+`tracked` matches the trackers of the nodes to each other, and `checks` turns each match into the
+JSON settings of one check. Both record in the ledger what became of each line.
+
+A failed tracker without a weight means FAULT: the node releases its addresses. One with a weight
+only lowers the node's priority, and becomes a check with a penalty.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +20,7 @@ from typing import Any
 from flip.config.sections.checks import MAX_CHECKS
 from flip.importer.keepalived.election import AFTER_CHECK, Ranking
 from flip.importer.keepalived.ledger import Ledger
+from flip.importer.keepalived.link_delays import LinkDelay
 from flip.importer.keepalived.matching import SystemPlan
 from flip.importer.keepalived.probes import SHELL
 from flip.importer.keepalived.trackers import Tracker, link
@@ -21,8 +31,8 @@ Tracked = dict[str, Tracker]  # what the nodes track for one check, by node ID
 
 MAX_TRACKERS = 2 * MAX_CHECKS  # per system and node, some of which may need no check
 
-_KINDS = ("run", "tcp", "link")
-_UNDELAYED = (
+_PROBE_SETTINGS = ("run", "tcp", "link")  # what a check tests; its other settings are timing
+_UNSUPPORTED_DELAY = (
     "flip delays only a link check that is the same on all nodes and is not reversed. To delay the"
     ' move back, set "failback": {"after": ...}.'
 )
@@ -34,23 +44,37 @@ def tracked(ledger: Ledger, plan: SystemPlan, service: Service | None = None) ->
 
     :param service: the system's units.
     """
-    checks: dict[str, Tracked] = {}
+    matches: dict[str, Tracked] = {}
     for node in plan.everywhere:
-        own = _own_trackers(ledger, plan, node, service)
-        for tracker in own:
-            candidates = [
-                one for one in checks.values() if node not in one and _is_compatible(one, tracker)
-            ]
-            same = (one for one in candidates if _first(one).check == tracker.check)
-            similar = (one for one in candidates if _is_counterpart(_first(one), tracker, own))
-            match = next(same, None) or next(similar, None)
+        node_trackers = _node_trackers(ledger, plan, node, service)
+        for tracker in node_trackers:
+            open_matches = [match for match in matches.values() if node not in match]
+            match = _find_match(open_matches, tracker, node_trackers)
             if match is None:
-                match = checks[unique_name(tracker.name, checks)] = {}
+                match = {}
+                matches[unique_name(tracker.name, matches)] = match
             match[node] = tracker
-    return checks
+    return matches
 
 
-def _own_trackers(
+def _find_match(
+    matches: Iterable[Tracked], tracker: Tracker, node_trackers: Iterable[Tracker]
+) -> Tracked | None:
+    """Return the match that a tracker can join, preferring one that tests exactly the same.
+
+    :param node_trackers: all trackers of the node that has `tracker`.
+    """
+    candidates = [match for match in matches if _is_compatible(match, tracker)]
+    for match in candidates:
+        if _first_tracker(match).check == tracker.check:
+            return match
+    for match in candidates:
+        if _is_counterpart(_first_tracker(match), tracker, node_trackers):
+            return match
+    return None
+
+
+def _node_trackers(
     ledger: Ledger, plan: SystemPlan, node: str, service: Service | None
 ) -> list[Tracker]:
     """Return a node's trackers, without repetitions and those that flip makes pointless."""
@@ -61,15 +85,14 @@ def _own_trackers(
         tracker = entry
         if entry.stops:
             tracker = replace(stopping[entry.name], directive=entry.directive)
-        run = tracker.check.get("run", ())
         if tracker.check.get("link") in watched and not tracker.reverse:
             ledger.converted(tracker.directive, "flip watches the interfaces of the addresses")
-        elif len(run) <= 3 and run[-1:] == ["keepalived"] and run[0].endswith(("pgrep", "pidof")):
+        elif _only_tests_keepalived(tracker):
             ledger.not_needed(tracker.directive, "it tests only that keepalived runs")
         elif service and service.is_tested_by(tracker):
             for line in (tracker.directive, *tracker.lines):
                 ledger.converted(line, '"units", which flip watches on the owner')
-        elif any(_without_lines(one) == _without_lines(tracker) for one in kept):
+        elif any(_is_repetition(tracker, earlier) for earlier in kept):
             ledger.converted(tracker.directive, "the system already has this check")
         elif len(kept) < MAX_TRACKERS:
             kept.append(tracker)
@@ -80,16 +103,47 @@ def _own_trackers(
                 f" same addresses, and flip runs at most {MAX_CHECKS} checks; track fewer",
             )
             ledger.stop_if_refused()
-    for interface, delay in plan.everywhere[node][0].delays.items():
-        if interface in watched and all(interface in plan.watched(it) for it in plan.everywhere):
-            kept.append(link(interface, delay.directive))  # its check delays the provider's watch
-        elif interface in watched:
-            ledger.unsupported(delay.directive, _UNDELAYED)
-    return kept
+    return kept + _delayed_links(ledger, plan, node)
+
+
+def _only_tests_keepalived(tracker: Tracker) -> bool:
+    """Return whether a tracker runs a command such as `pgrep -x keepalived`."""
+    match tracker.check.get("run"):
+        case [str(program), "keepalived"] | [str(program), _, "keepalived"]:
+            return program.endswith(("pgrep", "pidof"))
+    return False
+
+
+def _delayed_links(ledger: Ledger, plan: SystemPlan, node: str) -> list[Tracker]:
+    """Return a tracker for each watched interface that has an `interface_up_down_delays` entry.
+
+    flip watches the interfaces of the addresses without a check, but only a link check can delay
+    its reaction. That check applies on all nodes, so all of them must watch the interface.
+    """
+    watched = plan.watched(node)
+    trackers = []
+    for interface, delay in _link_delays(plan, node).items():
+        if interface not in watched:
+            continue
+        if all(interface in plan.watched(peer) for peer in plan.everywhere):
+            trackers.append(link(interface, delay.directive))
+        else:
+            ledger.unsupported(delay.directive, _UNSUPPORTED_DELAY)
+    return trackers
+
+
+def _link_delays(plan: SystemPlan, node: str) -> Mapping[str, LinkDelay]:
+    """Return a node's delays by interface. All of its instances have the same ones."""
+    return plan.everywhere[node][0].delays
 
 
 def _stopping_scripts(trackers: Iterable[Tracker]) -> dict[str, Tracker]:
-    """Return the strictest entry of each script that stops keepalived, so that it runs once."""
+    """Return one entry for each script that stops keepalived, by name, so that it runs only once.
+
+    Any failure of such a script releases the addresses, so its weight matters only after a timeout.
+    Of several entries the strictest counts: one that tolerates no timeout, or else the one with the
+    largest weight.
+    """
     entries = [
         replace(
             tracker,
@@ -100,23 +154,33 @@ def _stopping_scripts(trackers: Iterable[Tracker]) -> dict[str, Tracker]:
         for tracker in trackers
         if tracker.stops
     ]
+    # The strictest entry sorts last, and so replaces the others of its name.
     entries.sort(key=lambda entry: (not entry.tolerates_timeout, abs(entry.weight)))
     return {entry.name: entry for entry in entries}
 
 
-def _without_lines(tracker: Tracker) -> tuple[object, ...]:
-    return tracker.name, tracker.check, tracker.weight, tracker.reverse
+def _is_repetition(tracker: Tracker, earlier: Tracker) -> bool:
+    """Return whether two trackers have the same name, test and effect."""
+    return (
+        tracker.name == earlier.name
+        and tracker.check == earlier.check
+        and tracker.weight == earlier.weight
+        and tracker.reverse == earlier.reverse
+    )
 
 
-def _first(trackers: Tracked) -> Tracker:
+def _first_tracker(trackers: Tracked) -> Tracker:
     return next(iter(trackers.values()))
 
 
-def _is_compatible(trackers: Tracked, new: Tracker) -> bool:
-    """Return whether one check can stand for both, apart from what it probes."""
-    known = _first(trackers)
-    same_effect = (_penalty_setting(known), known.reverse) == (_penalty_setting(new), new.reverse)
-    return same_effect and _timing(known.check) == _timing(new.check)
+def _is_compatible(match: Tracked, tracker: Tracker) -> bool:
+    """Return whether a tracker has the effect and timing of a match, whatever it tests."""
+    matched = _first_tracker(match)
+    return (
+        _penalty_setting(matched) == _penalty_setting(tracker)
+        and matched.reverse == tracker.reverse
+        and _timing(matched.check) == _timing(tracker.check)
+    )
 
 
 def _penalty_setting(tracker: Tracker) -> str | None:
@@ -126,108 +190,144 @@ def _penalty_setting(tracker: Tracker) -> str | None:
     return "penalty" if tracker.weight else None
 
 
-def _is_counterpart(other: Tracker, new: Tracker, own: Iterable[Tracker]) -> bool:
-    """Return whether another node's tracker serves the same purpose with a different probe."""
-    if any(tracker.check == other.check for tracker in own):
+def _is_counterpart(matched: Tracker, tracker: Tracker, node_trackers: Iterable[Tracker]) -> bool:
+    """Return whether `matched`, of a different node, has the purpose of `tracker`.
+
+    It has if they share a name or both track a link, unless one of `node_trackers` tests exactly
+    the same as `matched` and so is the better partner.
+    """
+    if any(sibling.check == matched.check for sibling in node_trackers):
         return False
-    return other.name == new.name or ("link" in other.check and "link" in new.check)
+    both_links = "link" in matched.check and "link" in tracker.check
+    return matched.name == tracker.name or both_links
 
 
 def _timing(check: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in check.items() if name not in _KINDS}
+    return {name: value for name, value in check.items() if name not in _PROBE_SETTINGS}
 
 
 def checks(
     ledger: Ledger, plan: SystemPlan, found: Mapping[str, Tracked], ranking: Ranking
 ) -> dict[str, dict[str, Any]]:
-    """Return the checks of a system by name, without those that are known to have had no effect."""
+    """Return the checks of a system by name, without those that are known to have had no effect.
+
+    :param found: the result of `tracked`.
+    :param ranking: decides which weights can move the addresses, and their penalties.
+    """
     effective = ranking.effective()
-    result = {}
+    checks_by_name = {}
     for name, trackers in found.items():
         check = {"name": name, **_probe(ledger, plan, trackers)}
         check |= _delays(ledger, plan, trackers, check)
-        setting = _penalty_setting(_first(trackers))
+        setting = _penalty_setting(_first_tracker(trackers))
         if setting == "timeout_penalty" and name not in effective:
-            check[setting] = 0
+            check[setting] = 0  # a timeout moved nothing in keepalived
         elif setting:
             check[setting] = ranking.penalty(name)
-        ineffective = "penalty" in check and name not in effective
-        if ineffective and not all(tracker.only_probes for tracker in trackers.values()):
-            ledger.difference(
-                AFTER_CHECK,
-                "This weight alone does not move the addresses in keepalived, because of the"
-                " priorities or nopreempt. The script may do more than test, so flip runs it, and"
-                " moves the addresses when it fails.",
-                *(tracker.directive for tracker in trackers.values()),
-            )
-        elif ineffective:
-            for tracker in trackers.values():
-                ledger.unsupported(
-                    tracker.directive,
-                    "This weight never moves the addresses, because of the difference between the"
-                    " priorities or nopreempt, so flip does not run the check. If a failure should"
-                    ' move them, add to "check":'
-                    f" {json.dumps(check, ensure_ascii=False)}",
-                )
-            continue
-        result[name] = check
+        if setting == "penalty" and name not in effective:
+            if all(tracker.only_probes for tracker in trackers.values()):
+                _report_omitted(ledger, check, trackers)
+                continue
+            _report_kept_without_effect(ledger, trackers)
+        checks_by_name[name] = check
+        _report_converted(ledger, check, trackers, setting)
+    return checks_by_name
+
+
+def _report_omitted(ledger: Ledger, check: Mapping[str, Any], trackers: Tracked) -> None:
+    for tracker in trackers.values():
+        ledger.unsupported(
+            tracker.directive,
+            "This weight never moves the addresses, because of the difference between the"
+            " priorities or nopreempt, so flip does not run the check. If a failure should"
+            f' move them, add to "check": {json.dumps(check, ensure_ascii=False)}',
+        )
+
+
+def _report_kept_without_effect(ledger: Ledger, trackers: Tracked) -> None:
+    ledger.difference(
+        AFTER_CHECK,
+        "This weight alone does not move the addresses in keepalived, because of the"
+        " priorities or nopreempt. The script may do more than test, so flip runs it, and"
+        " moves the addresses when it fails.",
+        *(tracker.directive for tracker in trackers.values()),
+    )
+
+
+def _report_converted(
+    ledger: Ledger, check: Mapping[str, Any], trackers: Tracked, penalty_setting: str | None
+) -> None:
+    """Account for the lines that became a check, and report weights that differ between nodes."""
+    detail = '"check"'
+    if penalty_setting:
+        penalty = check[penalty_setting]
+        detail += f" with {penalty_setting} {penalty}"
         weights = {abs(tracker.weight) for tracker in trackers.values()}
-        if setting and check[setting] and len(weights) > 1:
+        if penalty and len(weights) > 1:
             ledger.difference(
                 "weights that differ between the nodes",
-                f"All nodes share one penalty, the largest of these weights: {check[setting]}.",
+                f"All nodes share one penalty, the largest of these weights: {penalty}.",
                 *(tracker.directive for tracker in trackers.values()),
             )
-        for tracker in trackers.values():
-            penalty = f" with {setting} {check[setting]}" if setting else ""
-            ledger.converted(tracker.directive, f'"check"{penalty}')
-            for line in tracker.lines:
-                ledger.converted(line, '"check"')
-    return result
+    for tracker in trackers.values():
+        ledger.converted(tracker.directive, detail)
+        for line in tracker.lines:
+            ledger.converted(line, '"check"')
 
 
 def _delays(
     ledger: Ledger, plan: SystemPlan, trackers: Tracked, check: Mapping[str, Any]
 ) -> dict[str, int]:
-    """Return the debounce of a check, which is the longest of any node."""
-    found = [
-        plan.everywhere[node][0].delays.get(tracker.check.get("link", ""))
-        for node, tracker in trackers.items()
-    ]
-    delays = [delay for delay in found if delay]
-    for delay in delays:
-        if "link" in check:
-            ledger.converted(delay.directive, '"fall_after" and "rise_after"')
-        else:
-            ledger.unsupported(delay.directive, _UNDELAYED)
-    if not delays or "link" not in check:
+    """Return a link check's `fall_after` and `rise_after`: the longest delays of any node."""
+    delays = []
+    for node, tracker in trackers.items():
+        interface = tracker.check.get("link", "")
+        if delay := _link_delays(plan, node).get(interface):
+            delays.append(delay)
+    if not delays:
         return {}
-    if len({it and (it.down, it.up) for it in found}) > 1:
+    if "link" not in check:  # `_probe` has replaced the link with a shell command
+        for delay in delays:
+            ledger.unsupported(delay.directive, _UNSUPPORTED_DELAY)
+        return {}
+    for delay in delays:
+        ledger.converted(delay.directive, '"fall_after" and "rise_after"')
+    some_node_has_none = len(delays) < len(trackers)
+    durations = {(delay.down, delay.up) for delay in delays}
+    if some_node_has_none or len(durations) > 1:
         text = "All nodes share one check, so each gets the longest delays of any."
         ledger.difference("link delays", text, *(delay.directive for delay in delays))
     longest = {
-        "fall_after": max(it.down for it in delays),
-        "rise_after": max(it.up for it in delays),
+        "fall_after": max(delay.down for delay in delays),
+        "rise_after": max(delay.up for delay in delays),
     }
     return {name: round(seconds * 1000) for name, seconds in longest.items() if seconds}
 
 
 def keep_user(ledger: Ledger, check: dict[str, Any], trackers: Tracked) -> None:
-    """Give a check the user of its script."""
-    commands = {it.command.account: it.command for it in trackers.values() if it.command}
-    if commands and "run" in check:
-        one, *others = commands.values()
-        check["user"] = one.account
-        for other in others:
-            ledger.disagree(other.directive, one.directive, "the user of this script")
+    """Give a check the user of its script. Refuse the import if the nodes have different users."""
+    commands = [tracker.command for tracker in trackers.values() if tracker.command]
+    by_account = {command.account: command for command in commands}
+    if by_account and "run" in check:
+        first, *conflicting = by_account.values()
+        check["user"] = first.account
+        for command in conflicting:
+            ledger.disagree(command.directive, first.directive, "the user of this script")
 
 
 def _probe(ledger: Ledger, plan: SystemPlan, trackers: Tracked) -> dict[str, Any]:
-    """Return the settings of a check. A shell bridges what a check cannot express."""
-    trackers = {node: _reversed(it) if it.reverse else it for node, it in trackers.items()}
-    check = _first(trackers).check
-    complete = trackers.keys() == plan.everywhere.keys()
-    if complete and all(tracker.check == check for tracker in trackers.values()):
+    """Return the settings that say what a check tests, and with which timing.
+
+    If the nodes test different things, or some have no such tracker, the check is a shell command
+    that selects the test by node. It passes on a node without a tracker.
+    """
+    trackers = {
+        node: _reversed(tracker) if tracker.reverse else tracker
+        for node, tracker in trackers.items()
+    }
+    check = _first_tracker(trackers).check
+    on_all_nodes = trackers.keys() == plan.everywhere.keys()
+    if on_all_nodes and all(tracker.check == check for tracker in trackers.values()):
         return dict(check)
     ledger.action(
         "checks that differ between the nodes",
@@ -246,9 +346,10 @@ def _probe(ledger: Ledger, plan: SystemPlan, trackers: Tracked) -> dict[str, Any
 
 
 def _reversed(tracker: Tracker) -> Tracker:
+    """Return a tracker whose check passes when that of `tracker` fails, for `reverse`."""
     timing = _timing(tracker.check) or {**_LINK_TIMING}
     timing.pop("rise_on_start", None)  # reversed, a script that starts as failed counts as healthy
-    run = [SHELL, "-c", '! "$@"', "not", *_argv(tracker.check)]
+    run = [SHELL, "-c", '! "$@"', "not", *_argv(tracker.check)]  # "not" is only the shell's $0
     swapped = {"rise": timing["fall"], "fall": timing["rise"]}
     return replace(tracker, check={"run": run, **timing, **swapped})
 

@@ -1,4 +1,7 @@
-"""The scripts that the keepalived of this host runs."""
+"""Lists the scripts of the keepalived on this host, and what else it does besides VRRP.
+
+`flip cutover` compares this with flip's configuration before it stops keepalived.
+"""
 
 from __future__ import annotations
 
@@ -58,16 +61,23 @@ def read_installed(path: str, host: str | None = None) -> Installed:
     scripts: list[Script] = []
     watched: set[str] = set()
     for instance in reading.read(Ledger(), path, host, parsed, on_node=True).instances:
-        for owner in (instance, instance.group) if instance.group else (instance,):
+        owners = (instance, instance.group) if instance.group else (instance,)
+        for owner in owners:
             scripts += (
                 _script(tracker.command, unique_name(tracker.name, ()))
                 for tracker in owner.trackers
                 if tracker.command
             )
-            watched |= {unique_name(one.name, ()) for one in owner.trackers if not one.command}
+            watched |= {
+                unique_name(tracker.name, ()) for tracker in owner.trackers if not tracker.command
+            }
             scripts += (_script(command, None) for command in owner.commands.values())
-    lvs = any(one.keyword == "virtual_server" for one in parsed.directives)
-    static = (one.keyword for one in parsed.directives if one.keyword in STATIC and one.block)
+    lvs = any(directive.keyword == "virtual_server" for directive in parsed.directives)
+    static = (
+        directive.keyword
+        for directive in parsed.directives
+        if directive.keyword in STATIC and directive.block
+    )
     return Installed(
         tuple(dict.fromkeys(scripts)),
         lvs,

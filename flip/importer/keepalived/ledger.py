@@ -1,4 +1,10 @@
-"""The account of every directive, and the reading of blocks so that none is overlooked."""
+"""Records what an import makes of every directive, so that none is dropped unnoticed.
+
+The converters write to one `Ledger`, from which the report is printed. It holds an *entry* for each
+directive, *notes* (actions and differences) for the operator, and *obstacles*, any of which refuses
+the import. They read directives through a `Block`, which accounts for those that no converter
+takes.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +23,12 @@ _PASSWORD = re.compile(r"(auth[_-]?pass).+", re.IGNORECASE | re.DOTALL)
 _NUMBER = re.compile(r"[-+]?[0-9]{1,10}(\.[0-9]{0,9})?")
 # Keywords that are also options of the entries of a list.
 _OPTIONS = {"virtual_routes": ("priority",), "virtual_rules": ("priority",)}
+# The outcomes, from the least to the most significant.
 _PRECEDENCE = (Disposition.NOT_NEEDED, Disposition.CONVERTED, Disposition.UNSUPPORTED)
 
 
 def quoted(word: str) -> str:
-    """Return a word of the file as a message shows it."""
+    """Return a word of the file as a message shows it, with any password masked."""
     return shown(_PASSWORD.sub(r"\1 ...", word))
 
 
@@ -43,7 +50,7 @@ class Ledger:
         return [*self._entries.values()]
 
     def enter(self, location: Location, text: str, outcome: Disposition, detail: str = "") -> None:
-        """Account for a line."""
+        """Record the outcome of a line, unless it has one that is at least as significant."""
         text = _PASSWORD.sub(r"\1 ...", text)
         earlier = self._entries.get((location, text))
         if earlier is None or _PRECEDENCE.index(outcome) > _PRECEDENCE.index(earlier.outcome):
@@ -85,7 +92,7 @@ class Ledger:
             self.stop_if_refused()
 
     def disagree(self, one: Directive, other: Directive, what: str) -> None:
-        """Refuse two directives that flip cannot reconcile."""
+        """Refuse two directives that flip cannot reconcile; `what` names the subject."""
         self.refuse(one.location, f"disagrees with {other.location} on {what}; make them agree")
 
     def stop_if_refused(self) -> None:
@@ -106,7 +113,8 @@ class Ledger:
         self, directive: Directive, word: str, least: float, most: float, *, whole: bool = True
     ) -> float | None:
         """Return the value of a word of a directive, or refuse it and return None."""
-        if _NUMBER.fullmatch(word) and least <= float(word) <= most and not (whole and "." in word):
+        has_forbidden_fraction = whole and "." in word
+        if _NUMBER.fullmatch(word) and least <= float(word) <= most and not has_forbidden_fraction:
             return float(word)
         kind = "an integer" if whole else "a number"
         self.refuse(
@@ -132,23 +140,25 @@ class Block:
         :param is_file: whether this is the top level, which no brace can end.
         """
         self._ledger = ledger
-        self._left = [*(directives or ())]
-        self._sections = [one.block or () for one in sections] or [self.remaining]
+        self._remaining = [*(directives or ())]
+        self._sections = [section.block or () for section in sections] or [self.remaining]
         self._is_file = is_file
-        self._asked: list[str] = []
+        self._known_keywords: list[str] = []
 
     @property
     def remaining(self) -> tuple[Directive, ...]:
         """The directives that have not been taken, in file order."""
-        return tuple(self._left)
+        return tuple(self._remaining)
 
     def take(self, *keywords: str) -> list[Directive]:
         """Remove and return the directives with these keywords, in file order."""
-        self._asked += keywords
-        taken = [one for one in self._left if one.keyword in keywords]
-        self._left = [one for one in self._left if one.keyword not in keywords]
-        for one in taken:
-            self._require_block(one)
+        self._known_keywords += keywords
+        taken = [directive for directive in self._remaining if directive.keyword in keywords]
+        self._remaining = [
+            directive for directive in self._remaining if directive.keyword not in keywords
+        ]
+        for directive in taken:
+            self._require_block(directive)
         return taken
 
     def settings(self, *keywords: str, values: int = 1) -> list[Directive]:
@@ -164,43 +174,45 @@ class Block:
         :param first: whether the first one counts instead.
         :param preferred: a value that counts wherever it stands.
         """
-        found = self.settings(*keywords, values=values)
-        if not found:
+        lines = self.settings(*keywords, values=values)
+        if not lines:
             return None
-        winners = (at for at, one in enumerate(found) if one.words[1:2] == (preferred,))
-        valid = found.pop(next(winners, 0 if first else -1))
-        for other in found:
-            self._ledger.not_needed(other, f"overridden by {valid.location}")
-        return valid
+        positions = (at for at, line in enumerate(lines) if line.words[1:2] == (preferred,))
+        default_position = 0 if first else -1
+        winner = lines.pop(next(positions, default_position))
+        for line in lines:
+            self._ledger.not_needed(line, f"overridden by {winner.location}")
+        return winner
 
     def number(
         self, keyword: str, least: float, most: float, *, whole: bool = True
     ) -> tuple[float | None, Directive | None]:
         """Take a numeric setting, and return its value and its directive."""
-        found = self.last(keyword)
-        if found is None:
+        line = self.last(keyword)
+        if line is None:
             return None, None
-        return self._ledger.number(found, found.words[1], least, most, whole=whole), found
+        return self._ledger.number(line, line.words[1], least, most, whole=whole), line
 
     def items(self, *keywords: str) -> Iterator[Directive]:
         """Take lists such as `track_script`, and yield their entries."""
-        for owner in self.take(*keywords):
-            if owner.block is None:
+        for listing in self.take(*keywords):
+            if listing.block is None:
                 self._ledger.refuse(
-                    owner.location, f"{owner.keyword} needs a block; put its entries between {{ }}"
+                    listing.location,
+                    f"{listing.keyword} needs a block; put its entries between {{ }}",
                 )
-            elif not owner.block:
-                self._ledger.not_needed(owner, "empty")
+            elif not listing.block:
+                self._ledger.not_needed(listing, "empty")
             else:
-                self._ledger.converted(owner, "see its entries")
-            for item in owner.block or ():
-                if self._is_setting(item, 0, _OPTIONS.get(owner.keyword, ())):
-                    yield item
+                self._ledger.converted(listing, "see its entries")
+            for entry in listing.block or ():
+                if self._is_setting(entry, 0, _OPTIONS.get(listing.keyword, ())):
+                    yield entry
 
     def finish(self, vocabulary: Vocabulary) -> None:
-        """Account for the directives that nobody took."""
+        """Account for the directives that no reader took, with the outcomes in `vocabulary`."""
         self._refuse_misread_blocks(vocabulary)
-        for directive in self._left:
+        for directive in self._remaining:
             if directive.keyword in vocabulary:
                 self._require_block(directive)
                 if directive.block is not None or self._is_setting(directive, 0):
@@ -209,7 +221,7 @@ class Block:
                     self._ledger.difference(*DIFFERENCES[directive.keyword], directive)
                 continue
             advice = "keepalived does not know this keyword here and ignores it, as flip does."
-            similar = closest(directive.keyword, [*self._asked, *vocabulary])
+            similar = closest(directive.keyword, [*self._known_keywords, *vocabulary])
             if directive.keyword in KEYWORDS:
                 advice += " If it should apply, move it to the right block and import again."
             elif similar:
@@ -228,23 +240,28 @@ class Block:
         keepalived ignores only the keyword and the {. The contents count for the surrounding
         block, which then ends at the }.
         """
-        known = {*self._asked}
+        known = {*self._known_keywords}
         for section in self._sections:
-            relevant = (at for at, it in enumerate(section) if it.keyword in known or it.block)
-            last = max(relevant, default=0)
-            for at, one in enumerate(section):
-                is_skipped = one.keyword in vocabulary and one.keyword in BLOCKS
-                if one.block is None or one.keyword in known or is_skipped:
+            # A } that comes too early matters only if a known keyword or a block follows it.
+            relevant = (
+                at for at, line in enumerate(section) if line.keyword in known or line.block
+            )
+            last_relevant = max(relevant, default=0)
+            for at, directive in enumerate(section):
+                keyword = directive.keyword
+                is_skipped = keyword in vocabulary and keyword in BLOCKS
+                if directive.block is None or keyword in known or is_skipped:
                     continue
-                if inner := next((it for it in _contents(one) if it.keyword in known), None):
+                misread = (line for line in _contents(directive) if line.keyword in known)
+                if inner := next(misread, None):
                     effect = f"reads {inner.keyword} at {inner.location} as if it were outside it"
-                elif at < last and not self._is_file:
+                elif at < last_relevant and not self._is_file:
                     effect = "lets its } end the surrounding block, and misreads the rest of that"
                 else:
                     continue
                 self._ledger.refuse(
-                    one.location,
-                    f"keepalived does not know the block {quoted(one.keyword)} here, so it"
+                    directive.location,
+                    f"keepalived does not know the block {quoted(keyword)} here, so it"
                     f" {effect}; check its name and the braces above it, or remove it",
                 )
 
@@ -254,11 +271,12 @@ class Block:
         :param options: the keywords that belong on its line.
         """
         keyword, *words = directive.words
+        surplus = [word for word in words[values:] if word in KEYWORDS and word not in options]
         if directive.block is not None:
             problem = f"{quoted(keyword)} takes no block; check the braces around it"
         elif len(words) < values:
             problem = f"{keyword} needs a value"
-        elif surplus := [it for it in words[values:] if it in KEYWORDS and it not in options]:
+        elif surplus:
             problem = f"keepalived ignores {surplus[0]} here; move it to a line of its own"
         else:
             return True

@@ -1,4 +1,4 @@
-"""Reading of `interface_up_down_delays`, which becomes the debounce of link checks."""
+"""Reads `interface_up_down_delays`, which becomes `fall_after` and `rise_after` of link checks."""
 
 from __future__ import annotations
 
@@ -19,20 +19,29 @@ class LinkDelay:
     up: float
 
     def limited(self, interval: float, missed: int) -> LinkDelay:
-        """Shorten it as for an instance's own interface, to end before a backup takes over."""
+        """Return the delays as keepalived shortens them for an instance's own interface.
+
+        They must end before a backup takes over.
+
+        :param interval: the seconds between the instance's advertisements.
+        :param missed: the number of missed advertisements after which a backup takes over.
+        """
         limit = (missed - 1) * interval
-        down, up = (
-            it if it < limit else max(limit - interval / 256, 0) for it in (self.down, self.up)
-        )
+        shortened = max(limit - interval / 256, 0)
+        down = self.down if self.down < limit else shortened
+        up = self.up if self.up < limit else shortened
         return replace(self, down=down, up=up)
 
 
 def read(ledger: Ledger, top: Block) -> dict[str, LinkDelay]:
     """Take the delays, by interface. A missing up delay is 0, despite keepalived's manual."""
     delays = {}
-    for item in top.items("interface_up_down_delays"):
-        ledger.not_needed(item, "nothing tracks this interface")
-        numbers = [ledger.number(item, it, 0, LONGEST, whole=False) or 0 for it in item.words[1:3]]
-        if any(numbers):
-            delays[item.keyword] = LinkDelay(item, numbers[0], sum(numbers[1:]))
+    for entry in top.items("interface_up_down_delays"):
+        ledger.not_needed(entry, "nothing tracks this interface")
+        seconds = [
+            ledger.number(entry, word, 0, LONGEST, whole=False) or 0 for word in entry.words[1:3]
+        ]
+        if any(seconds):
+            up = seconds[1] if len(seconds) > 1 else 0
+            delays[entry.keyword] = LinkDelay(entry, down=seconds[0], up=up)
     return delays

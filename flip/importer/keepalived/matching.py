@@ -1,13 +1,19 @@
-"""Matching of the instances in the nodes' files to each other, and their grouping into systems."""
+"""Matches the instances in the nodes' files to each other, and groups them into systems.
+
+A *router* (virtual router) is the set of instances, one on each node, that elect a master among
+themselves. `conversion` calls `routers` and then `systems`, and describes each resulting group of
+routers with a `SystemPlan`, from which the other modules build the system.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
 from flip.importer.keepalived.ledger import Ledger, quoted
 from flip.importer.keepalived.reading import Group, Instance, NodeFile
+from flip.importer.keepalived.resources import VirtualAddress
 from flip.importer.keepalived.trackers import Tracker
 from flip.importer.syntax import Directive
 
@@ -42,20 +48,28 @@ class SystemPlan:
     @property
     def causes(self) -> tuple[Directive, ...]:
         """The lines that stand for the system in the report."""
-        return tuple((own[0].group or own[0]).directive for own in self.instances.values())
+        leaders = (instances[0] for instances in self.instances.values())
+        return tuple((leader.group or leader).directive for leader in leaders)
 
     def owners(self, node: str) -> tuple[Instance | Group, ...]:
         """Return a node's instances, followed by their sync group if they have one."""
-        own = self.everywhere[node]
-        return (*own, own[0].group) if own[0].group else own
+        instances = self.everywhere[node]
+        group = instances[0].group
+        return (*instances, group) if group else instances
+
+    def vips(self, node: str) -> Iterator[VirtualAddress]:
+        """Yield the addresses of all of a node's instances."""
+        for instance in self.everywhere[node]:
+            yield from instance.addresses.values()
 
     def watched(self, node: str) -> set[str]:
         """Return the interfaces of a node's addresses whose failure means FAULT."""
-        addresses = [it for one in self.everywhere[node] for it in one.addresses.values()]
         fatal = {
-            it.check.get("link") for it in self.trackers(node) if not (it.weight or it.reverse)
+            tracker.check.get("link")
+            for tracker in self.trackers(node)
+            if not (tracker.weight or tracker.reverse)
         }
-        return {one.interface for one in addresses if one.tracked or one.interface in fatal}
+        return {vip.interface for vip in self.vips(node) if vip.tracked or vip.interface in fatal}
 
     def trackers(self, node: str) -> Iterator[Tracker]:
         """Yield all that a node tracks for the system."""
@@ -65,7 +79,7 @@ class SystemPlan:
 
 def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
     """Match instances by their addresses and `virtual_router_id`; their names mean nothing."""
-    found: list[Router] = []
+    matched: list[Router] = []
     by_address: dict[str, Router] = {}
     for file in files:
         unmatched = []
@@ -84,21 +98,28 @@ def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
                 _add(ledger, by_address[shared], file, instance)
         for router in unmatched:
             instance = router[file]
-            same = (one for one in found if file not in one and _is_same(first(one), instance))
-            if other := next(same, None):
-                _add(ledger, other, file, instance)
+            counterparts = (
+                earlier
+                for earlier in matched
+                if file not in earlier and _is_same(first(earlier), instance)
+            )
+            if counterpart := next(counterparts, None):
+                _add(ledger, counterpart, file, instance)
             else:
-                found.append(router)
-    return found
+                matched.append(router)
+    return matched
 
 
 def _keys(instance: Instance) -> dict[str, Directive]:
     """Return the line of each address. A link-local one is a different address on each link."""
-    addresses = sorted(instance.addresses.values(), key=lambda it: ip_address(it.ip).is_link_local)
-    return {
-        f"{it.ip}%{it.interface}" if ip_address(it.ip).is_link_local else it.ip: it.directive
-        for it in addresses
-    }
+    lines = {}
+    link_local_lines = {}
+    for address in instance.addresses.values():
+        if ip_address(address.ip).is_link_local:
+            link_local_lines[f"{address.ip}%{address.interface}"] = address.directive
+        else:
+            lines[address.ip] = address.directive
+    return lines | link_local_lines  # the more reliable keys come first
 
 
 def first(router: Router) -> Instance:
@@ -106,41 +127,46 @@ def first(router: Router) -> Instance:
     return next(iter(router.values()))
 
 
-def _is_same(one: Instance, other: Instance) -> bool:
+def _is_same(ours: Instance, theirs: Instance) -> bool:
     """Return whether two instances receive each other's advertisements."""
-    segments = [
-        (it.link.router, it.link.interface, ":" in next(iter(it.addresses), ""))
-        for it in (one, other)
-    ]
+    if ours.link.router != theirs.link.router:
+        return False
+    if ours.link.interface == theirs.link.interface and _is_ipv6(ours) == _is_ipv6(theirs):
+        return True
     # Nodes can have different names for the link of the same link-local addresses.
-    alike = one.link.router == other.link.router and one.addresses.keys() == other.addresses.keys()
-    return segments[0] == segments[1] or (alike and bool(one.addresses))
+    return bool(ours.addresses) and ours.addresses.keys() == theirs.addresses.keys()
+
+
+def _is_ipv6(instance: Instance) -> bool:
+    first_ip = next(iter(instance.addresses), "")
+    return ":" in first_ip
 
 
 def _add(ledger: Ledger, router: Router, file: NodeFile, instance: Instance) -> None:
-    other = first(router)
+    """Add an instance to a router, and refuse or report how it differs from the first one."""
+    reference = first(router)
     router[file] = instance
-    if instance.link.router != other.link.router:
+    if instance.link.router != reference.link.router:
         ledger.disagree(
             instance.directive,
-            other.directive,
+            reference.directive,
             f"the virtual_router_id of their addresses ({instance.link.router} and"
-            f" {other.link.router}), so both nodes are master",
+            f" {reference.link.router}), so both nodes are master",
         )
-    if instance.election.dialect != other.election.dialect:
+    if instance.election.dialect != reference.election.dialect:
         ledger.difference(
             "number of owners",
             "These instances differ in version, advert_int, auth_type, auth_pass, multicast group"
             " or use of unicast, so in keepalived they miss each other's advertisements, and both"
             " nodes are master. In flip, one node has the addresses.",
-            other.directive,
+            reference.directive,
             instance.directive,
         )
-    for having, lacking in ((instance, other), (other, instance)):
+    for having, lacking in ((instance, reference), (reference, instance)):
         for ip, address in having.addresses.items():
             if ip not in lacking.addresses:
-                what = f"{ip}, which that instance lacks"
-                ledger.disagree(address.directive, lacking.directive, what)
+                subject = f"{ip}, which that instance lacks"
+                ledger.disagree(address.directive, lacking.directive, subject)
 
 
 def systems(ledger: Ledger, found: Sequence[Router]) -> list[list[Router]]:
@@ -148,19 +174,28 @@ def systems(ledger: Ledger, found: Sequence[Router]) -> list[list[Router]]:
     together: dict[object, list[Router]] = {}
     for router in found:
         together.setdefault(first(router).group or first(router), []).append(router)
-    seen: dict[object, Instance] = {}
-    for members in together.values():
+    _refuse_different_groups(ledger, together.values())
+    return [*together.values()]
+
+
+def _refuse_different_groups(ledger: Ledger, groups: Iterable[Sequence[Router]]) -> None:
+    """Refuse the instances that their node groups differently than the first node does."""
+    # The system of each sync group or lone instance, identified by the system's first instance.
+    system_of: dict[object, Instance] = {}
+    for members in groups:
         leader = members[0]
+        reference = first(leader)
         for router in members:
             for file, instance in router.items():
-                reference = first(leader)
-                regrouped = seen.setdefault(instance.group or instance, reference) is not reference
-                apart = router.keys() != leader.keys() or (
-                    len(members) > 1
-                    and not (instance.group and instance.group is leader[file].group)
+                system = system_of.setdefault(instance.group or instance, reference)
+                moves_with_leader = router.keys() == leader.keys() and (
+                    len(members) == 1 or _share_group(instance, leader[file])
                 )
-                if regrouped or apart:
-                    other = first(router) if instance is not first(router) else reference
-                    what = f"the sync group of {quoted(instance.name)}"
-                    ledger.disagree(instance.directive, other.directive, what)
-    return [*together.values()]
+                if system is not reference or not moves_with_leader:
+                    counterpart = reference if instance is first(router) else first(router)
+                    subject = f"the sync group of {quoted(instance.name)}"
+                    ledger.disagree(instance.directive, counterpart.directive, subject)
+
+
+def _share_group(instance: Instance, leader: Instance) -> bool:
+    return instance.group is not None and instance.group is leader.group

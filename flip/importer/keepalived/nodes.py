@@ -1,4 +1,9 @@
-"""The nodes of the new cluster, from the files and the flags, and the node of each file."""
+"""Works out the nodes of the new cluster, and which file belongs to which node.
+
+flip needs an ID and an address for each node, but a keepalived file may have neither. They come
+from the ``--node`` flags, and otherwise from `unicast_src_ip`, `unicast_peer`, `router_id` and
+`@ID` lines. A missing node refuses the import; a guess is reported for confirmation.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +15,7 @@ from flip.importer.keepalived.ledger import Ledger
 from flip.importer.keepalived.matching import Router
 from flip.importer.keepalived.reading import Instance, NodeFile
 from flip.importer.model import ImportOptions
+from flip.importer.source import Location
 from flip.importer.syntax import Directive
 from flip.plurals import quantity
 
@@ -37,26 +43,29 @@ class Nodes:
         self._ledger = ledger
         self._files = files
         self._options = options
-        self._vips = {ip for file in files for one in file.instances for ip in one.addresses}
+        self._vips = {
+            ip for file in files for instance in file.instances for ip in instance.addresses
+        }
         # Instances on other networks name the same nodes by other addresses. One is enough.
         router = min(routers, key=self._rank, default={})
-        self._known = [*dict.fromkeys(ip for one in router.values() for ip, _ in self._named(one))]
-        self._limit(len(self._known))
-        self._own = self._own_addresses(router)
+        named = (ip for instance in router.values() for ip, _ in self._named(instance))
+        self._named_ips = [*dict.fromkeys(named)]  # the node addresses that the files contain
+        self._refuse_too_many(len(self._named_ips))
+        self._file_ips = self._own_addresses(router)
         count = self._count()
         if len(self.addresses) < count:
             self._add_from_files()
-        self._limit(max(count, len(self.addresses)))
+        self._refuse_too_many(max(count, len(self.addresses)))
         missing = count - len(self.addresses)
         if missing > 0:
             self._ask_for_nodes(missing)
         else:
             self._assign()
-            self._account()
+            self._account_for_addresses()
         if problem := options.witness_problem(max(count, len(self.addresses))):
             ledger.refuse(None, problem)
 
-    def _limit(self, count: int) -> None:
+    def _refuse_too_many(self, count: int) -> None:
         if count > MAX_NODES:
             problem = (
                 f"the files and flags name {count} nodes, but an import is limited to {MAX_NODES}"
@@ -66,7 +75,7 @@ class Nodes:
 
     def _named(self, instance: Instance) -> Iterator[tuple[str, Directive]]:
         """Yield the addresses in an instance that a node of flip can have."""
-        for ip, line in (*filter(None, [instance.source]), *instance.peers.items()):
+        for ip, line in _source_and_peers(instance):
             if ip not in self._vips and not ip_address(ip).is_link_local:
                 yield ip, line
 
@@ -78,41 +87,43 @@ class Nodes:
 
     def _own_addresses(self, router: Router) -> dict[NodeFile, str]:
         """Return the address of each file's node, as far as the files reveal it."""
-        own: dict[NodeFile, str] = {}
+        file_ips: dict[NodeFile, str] = {}
         for file, instance in router.items():
-            others = [ip for ip in self._known if ip not in instance.peers]
-            if instance.source and instance.source[0] in self._known:
-                own[file] = instance.source[0]
-            elif instance.peers and len(others) == 1:
-                own[file] = others[0]
+            not_peers = [ip for ip in self._named_ips if ip not in instance.peers]
+            if instance.source and instance.source[0] in self._named_ips:
+                file_ips[file] = instance.source[0]
+            elif instance.peers and len(not_peers) == 1:
+                file_ips[file] = not_peers[0]
         first: dict[str, NodeFile] = {}
-        for file, ip in own.items():
-            if (other := first.setdefault(ip, file)) is not file:
-                one, two = (router[it].source or (ip, router[it].directive) for it in (file, other))
+        for file, ip in file_ips.items():
+            earlier = first.setdefault(ip, file)
+            if earlier is not file:
                 self._ledger.refuse(
-                    one[1].location,
-                    f"describes the node {ip}, and so does {two[1].location}; give each node's"
-                    " file once",
+                    _source_location(router[file]),
+                    f"describes the node {ip}, and so does {_source_location(router[earlier])};"
+                    " give each node's file once",
                 )
-        return own
+        return file_ips
 
     def _count(self) -> int:
         """Return the least number of nodes that the files imply."""
-        count = max(2, len(self._files), len(self._known))
-        if len(self._files) > 1 or not self._known or self._own:
+        count = max(2, len(self._files), len(self._named_ips))
+        if len(self._files) > 1 or not self._named_ips or self._file_ips:
             return count
         # A file may list its own node among the peers. Only flags for all of them show that.
-        return count if {*self._known} <= {*self.addresses.values()} else len(self._known) + 1
+        return (
+            count if {*self._named_ips} <= {*self.addresses.values()} else len(self._named_ips) + 1
+        )
 
     def _add_from_files(self) -> None:
         """Add the nodes that no flag names. Their ID is a name in their file, or their address."""
         names = [file.host or file.router_id for file in self._files]
         ids = {
-            self._own[file]: name
+            self._file_ips[file]: name
             for file, name in zip(self._files, names, strict=True)
-            if file in self._own and name and names.count(name) == 1 and len(names) > 1
+            if file in self._file_ips and name and names.count(name) == 1 and len(names) > 1
         }
-        for ip in self._known:
+        for ip in self._named_ips:
             if ip not in self.addresses.values():
                 name = ids.get(ip, ip)
                 taken = name in self.addresses or name in self._options.arbiters
@@ -131,23 +142,33 @@ class Nodes:
 
     def _assign(self) -> None:
         """Find the node of each file: by address, by name, or else by position."""
-        by_address = {ip: id for id, ip in self.addresses.items()}
         free = [*self.addresses]
         for file in self._files:
-            sources = (one.source[0] for one in file.instances if one.source)
-            candidates = [by_address.get(ip) for ip in (self._own.get(file, ""), *sources)]
-            if [one.router_id for one in self._files].count(file.router_id) == 1:
-                candidates.append(file.router_id)
-            id = next((one for one in (file.host, *candidates) if one in free), None)
+            id = next((id for id in self._candidates(file) if id in free), None)
             if id is not None:
                 self.ids[file] = id
                 free.remove(id)
+        self._assign_by_position(free)
+
+    def _candidates(self, file: NodeFile) -> list[str | None]:
+        """Return the node IDs that a file points to, the most reliable first."""
+        by_address = {ip: id for id, ip in self.addresses.items()}
+        sources = (instance.source[0] for instance in file.instances if instance.source)
+        candidates = [file.host]
+        candidates += (by_address.get(ip) for ip in (self._file_ips.get(file, ""), *sources))
+        router_ids = [node_file.router_id for node_file in self._files]
+        if router_ids.count(file.router_id) == 1:
+            candidates.append(file.router_id)
+        return candidates
+
+    def _assign_by_position(self, free: list[str]) -> None:
+        """Give each remaining file one of the `free` node IDs, and report it if that is a guess."""
         guessed = False
         reason = "the order of --node"
         for file in self._files:
             if file in self.ids:
                 continue
-            peers = {ip for one in file.instances for ip in one.peers}
+            peers = {ip for instance in file.instances for ip in instance.peers}
             possible = [id for id in free if self.addresses[id] not in peers] or free
             id = possible[0]
             if len(self._files) == 1 and self._options.here in possible:
@@ -164,17 +185,31 @@ class Nodes:
                 " import again with the files of all nodes in the order of --node.",
             )
 
-    def _account(self) -> None:
+    def _account_for_addresses(self) -> None:
         ids = {ip: id for id, ip in self.addresses.items()}
-        for instance in (one for file in self._files for one in file.instances):
-            for ip, line in (*filter(None, [instance.source]), *instance.peers.items()):
+        for instance in (instance for file in self._files for instance in file.instances):
+            for ip, line in _source_and_peers(instance):
                 if ip in ids:
                     self._ledger.converted(line, f"server {ids[ip]}")
                 elif ip in self._vips:
                     self._ledger.unsupported(line, "This is a VIP, so it cannot be a node.")
-                elif ip in self._known:
+                elif ip in self._named_ips:
                     self._ledger.unsupported(
                         line,
                         "No --node has this address. If its host is missing from the cluster,"
                         " add it and import again.",
                     )
+
+
+def _source_and_peers(instance: Instance) -> list[tuple[str, Directive]]:
+    """Return the node addresses in an instance with their lines, its own first."""
+    peers = [*instance.peers.items()]
+    return [instance.source, *peers] if instance.source else peers
+
+
+def _source_location(instance: Instance) -> Location:
+    """Return the line that gives an instance's own address, or else its first line."""
+    if instance.source is None:
+        return instance.directive.location
+    _, line = instance.source
+    return line.location

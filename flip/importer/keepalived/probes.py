@@ -1,4 +1,8 @@
-"""Conversion of common check commands to equivalents that need no privileges."""
+"""Converts common check commands to equivalents that need no privileges.
+
+`killall -0 NAME` and its like test for a process by signalling it, which flip's user may not do.
+They become `pgrep`. A shell's `</dev/tcp/HOST/PORT` becomes a `tcp` check.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +22,11 @@ SHELL = "/bin/sh"
 
 _TCP = re.compile(r"<\s*/dev/tcp/([\w.-]+)/([0-9]{1,5})\s*")
 _REGEX_SYNTAX = re.compile(r"[][\\.^$*+?(){}|]")
+# Redirections at the end of a command that only discard its output.
 _SILENCED = re.compile(r"(?>(?:\s++[12&]?>\s*+(?:/dev/null|&[12]))+)\s*+$")
+# A command without variables, operators or escapes, which a shell only splits into words.
 _PLAIN_WORDS = re.compile(r"""(?>(?:[\w\s./:=@+,-]|'[^']*+'|"[^"$`\\]*+")+)""")
+# kill -0 $(cat /run/NAME.pid)
 _PID_FILE = re.compile(
     r"""\s*(?:/usr)?(?:/bin/)?kill\s+-(?:s\s*)?0\s+"?(?:\$\(|`)\s*(?:cat\s|<)\s*"""
     r"""((?:/var)?/run/[\w./@-]+)\s*[)`]"?\s*"""
@@ -56,10 +63,12 @@ def probe(argv: Sequence[str]) -> Equivalent:
         if _PLAIN_WORDS.fullmatch(script) and "\n" not in script:
             words = shlex.split(script) or words
     convert = {"killall": _killall, "pkill": _pkill}.get(os.path.basename(words[0]))
-    return (convert and convert(words[1:])) or Equivalent({"run": [*argv]})
+    equivalent = convert(words[1:]) if convert else None
+    return equivalent or Equivalent({"run": [*argv]})
 
 
 def _killall(arguments: Sequence[str]) -> Equivalent | None:
+    """Convert the arguments of `killall -0`; return None for any other use of killall."""
     try:
         words = ["-s0" if word == "-0" else word for word in arguments]
         pairs, names = getopt.gnu_getopt(words, "s:u:qverI", _KILLALL_OPTIONS)
@@ -70,9 +79,21 @@ def _killall(arguments: Sequence[str]) -> Equivalent | None:
     unusual = any(not name.isascii() or re.match(r"$|-|[0-9]?[>&|;]", name) for name in names)
     if options.get("s") != "0" or not names or unusual:
         return None
-    flags = [*(["-i"] if "i" in options else ()), *(["-U", options["u"]] if "u" in options else ())]
+    return _pgrep_all(names, options)
+
+
+def _pgrep_all(names: Sequence[str], options: Mapping[str, str]) -> Equivalent:
+    """Return a check that passes if each name has a process.
+
+    :param options: those of killall, by their first letter in lower case.
+    """
+    flags = []
+    if "i" in options:  # --ignore-case
+        flags.append("-i")
+    if "u" in options:  # --user
+        flags += ["-U", options["u"]]
     caveat = ""
-    if "r" in options:
+    if "r" in options:  # --regexp
         commands = [["pgrep", *flags, name] for name in names]
     else:
         commands = [["pgrep", *flags, *pgrep(os.path.basename(name))[1:]] for name in names]
@@ -87,6 +108,7 @@ def _killall(arguments: Sequence[str]) -> Equivalent | None:
 
 
 def _pkill(arguments: Sequence[str]) -> Equivalent | None:
+    """Convert the arguments of `pkill -0`; return None for any other use of pkill."""
     line, signals = _SIGNAL_0.subn("", shlex.join(arguments), count=1)
     if not signals:
         return None

@@ -35,6 +35,7 @@ def read(
             ' "failback": {"after": ...}.',
             line,
         )
+    # In seconds: long enough that the longest delay needs at most MOST_POLLS polls.
     interval = max((math.ceil(delay / (MOST_POLLS - 1)) for delay, _ in delays.values()), default=1)
     timing = {"interval": interval * 1000, "timeout": POLL_TIMEOUT, "rise": 1, "fall": 1}
     for keyword, (delay, line) in delays.items():
@@ -57,12 +58,16 @@ def _take(ledger: Ledger, block: Block) -> dict[str, tuple[float, Directive]]:
     for line in block.settings("delay", *both):
         ledger.not_needed(line, "it has no effect in keepalived")
         if seconds := ledger.number(line, line.words[1], 0, LONGEST, whole=False):
-            for keyword in both if line.keyword == "delay" else (line.keyword,):
+            keywords = both if line.keyword == "delay" else (line.keyword,)
+            for keyword in keywords:
                 delays[keyword] = seconds, line
     return delays
 
 
 def _has_quorum(block: Block) -> bool:
     """Return whether more than one process must run."""
-    quorums = [line.words[1:2] for line in block.remaining if line.keyword == "quorum"]
-    return bool(quorums) and quorums[-1] not in ((), ("0",), ("1",))
+    lines = [line for line in block.remaining if line.keyword == "quorum"]
+    if not lines:
+        return False
+    values = lines[-1].words[1:]
+    return bool(values) and values[0] not in ("0", "1")

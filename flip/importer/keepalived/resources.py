@@ -1,4 +1,8 @@
-"""Reading of the addresses of an instance."""
+"""Reads the `virtual_ipaddress` entries of an instance, for `reading`.
+
+With `use_vmac`, keepalived puts addresses on a macvlan interface that it creates itself. An address
+is recorded with the real interface below that, and with the virtual MAC address.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +11,14 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Literal
 
-from flip.config.hosts import host, never_of_one
+from flip.config.hosts import HostAddress, host, never_of_one
 from flip.config.sections.address_provider import label_fits
 from flip.importer.keepalived.ledger import Ledger, quoted
 from flip.importer.syntax import Directive
 
 _WITH_VALUE = ("dev", "label", "brd", "broadcast", "scope", "peer", "preferred_lft", "track_group")
 _FLAGS = ("use_vmac", "no_track", "home", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin")
+# The options, with their values, that flip can omit without changing the address.
 _HARMLESS = {("scope", "global"), ("no_track", ""), ("preferred_lft", "forever")}
 
 
@@ -39,6 +44,7 @@ class VirtualAddress:
 class InstanceLink:
     """Where an instance puts its addresses.
 
+    :ivar router: the `virtual_router_id`.
     :ivar macvlan: the name of keepalived's interface for `mac`, if the instance has `use_vmac`.
     :ivar mac: the virtual MAC address, if `use_vmac` sets one.
     :ivar everywhere: whether the instance has `use_vmac_addr`.
@@ -71,75 +77,99 @@ def read_addresses(
     ledger: Ledger, items: Iterable[Directive], link: InstanceLink
 ) -> dict[str, VirtualAddress]:
     """Read the entries of `virtual_ipaddress` and then `virtual_ipaddress_excluded`, by IP."""
-    found: dict[str, VirtualAddress] = {}
-    for item in items:
-        address = _address(ledger, item, link)
+    addresses: dict[str, VirtualAddress] = {}
+    for entry in items:
+        address = _address(ledger, entry, link)
         if address is None:
             continue
-        first = found.setdefault(address.ip, address)
+        first = addresses.setdefault(address.ip, address)
         if first is address:
-            ledger.converted(item, f'"data", on {address.interface}')
+            ledger.converted(entry, f'"data", on {address.interface}')
         elif (first.prefix, first.interface) != (address.prefix, address.interface):
-            ledger.disagree(item, first.directive, f"the prefix or interface of {address.ip}")
+            ledger.disagree(entry, first.directive, f"the prefix or interface of {address.ip}")
         else:
-            ledger.not_needed(item, f"repeats {first.directive.location}, which the kernel keeps")
-    return found
+            ledger.not_needed(entry, f"repeats {first.directive.location}, which the kernel keeps")
+    return addresses
 
 
-def _address(ledger: Ledger, item: Directive, link: InstanceLink) -> VirtualAddress | None:
-    options = _options(ledger, item)
+def _address(ledger: Ledger, entry: Directive, link: InstanceLink) -> VirtualAddress | None:
+    """Read one address line; return None if it is refused."""
+    options = _options(ledger, entry)
     if options is None:
         return None
-    text = options.pop("")
+    parsed = _host_address(ledger, entry, options.pop(""))
+    if parsed is None:
+        return None
+    ip = ip_address(parsed.packed)
+    device = options.pop("dev", None)
+    interface = link.real(ledger.interface(entry, device) if device else link.interface)
+    mac = None
+    # Each step removes the options that it converts, so that the rest can be reported.
+    requests_mac = options.pop("use_vmac", None) is not None and device is not None
+    if requests_mac:
+        report_virtual_mac(ledger, entry)
+    is_primary = interface == link.interface and ip.version == link.ip_version
+    if link.macvlan is not None and (is_primary or device == link.macvlan):
+        mac = _virtual_mac(link, link.ip_version)
+    elif requests_mac or (link.everywhere and not is_primary):
+        mac = _virtual_mac(link, ip.version)
+    label = _take_label(options, link, interface) if ip.version == 4 else False
+    _report_lost_options(ledger, entry, options)
+    prefix = None if parsed.prefix == ip.max_prefixlen else parsed.prefix
+    return VirtualAddress(entry, str(ip), prefix, interface, label, mac, "no_track" not in options)
+
+
+def _host_address(ledger: Ledger, entry: Directive, text: str) -> HostAddress | None:
+    """Parse an address with an optional prefix length, or refuse it and return None."""
     bare, _, mask = text.partition("/")
     if "." in mask:
         text = bare
         ledger.unsupported(
-            item,
+            entry,
             "keepalived ignores a dotted netmask and adds a single address, as flip does. For a"
             " subnet, write the prefix length and import again.",
         )
     parsed = host(text)
     if parsed is None or parsed.prefix == 0 or never_of_one(parsed.packed):
-        ledger.refuse(item.location, f"expected an IPv4 or IPv6 host address, not {quoted(text)}")
+        ledger.refuse(entry.location, f"expected an IPv4 or IPv6 host address, not {quoted(text)}")
         return None
-    ip = ip_address(parsed.packed)
-    device = options.pop("dev", None)
-    interface = link.real(ledger.interface(item, device) if device else link.interface)
-    primary = interface == link.interface and ip.version == link.ip_version
-    on_macvlan = link.macvlan is not None and (primary or device == link.macvlan)
-    requested = options.pop("use_vmac", None) is not None and device is not None
-    if requested:
-        report_virtual_mac(ledger, item)
-    mac = None
-    if on_macvlan or requested or (link.everywhere and not primary):
-        version = link.ip_version if on_macvlan else ip.version
-        mac = link.mac or f"00:00:5e:00:0{1 if version == 4 else 2}:{link.router:02x}"
-    label: str | Literal[False] = False
-    if ip.version == 4 and "label" in options:
-        owner, _, label = options["label"].partition(":")
-        if label and link.real(owner) == interface and label_fits(interface, label):
-            del options["label"]
-        else:
-            label = False
+    return parsed
+
+
+def _virtual_mac(link: InstanceLink, ip_version: int) -> str:
+    """Return the configured MAC address, or else VRRP's standard one for the virtual router."""
+    prefix = "00:00:5e:00:01" if ip_version == 4 else "00:00:5e:00:02"
+    return link.mac or f"{prefix}:{link.router:02x}"
+
+
+def _take_label(
+    options: dict[str, str], link: InstanceLink, interface: str
+) -> str | Literal[False]:
+    """Remove the label from `options` and return its suffix; False if flip cannot keep one."""
+    labelled_interface, _, label = options.get("label", "").partition(":")
+    if label and link.real(labelled_interface) == interface and label_fits(interface, label):
+        del options["label"]
+        return label
+    return False
+
+
+def _report_lost_options(ledger: Ledger, entry: Directive, options: dict[str, str]) -> None:
     if lost := [word for word, value in options.items() if (word, value) not in _HARMLESS]:
         advice = 'If you need that, use "alive" and "down" hooks instead of the address provider.'
         if lost == ["label"]:
             advice = 'Its labels have the form INTERFACE:NAME, and only IPv4 has any; see "label".'
-        ledger.unsupported(item, f"flip adds the address without {', '.join(lost)}. {advice}")
-    prefix = None if parsed.prefix == ip.max_prefixlen else parsed.prefix
-    return VirtualAddress(item, str(ip), prefix, interface, label, mac, "no_track" not in options)
+        ledger.unsupported(entry, f"flip adds the address without {', '.join(lost)}. {advice}")
 
 
-def _options(ledger: Ledger, item: Directive) -> dict[str, str] | None:
+def _options(ledger: Ledger, entry: Directive) -> dict[str, str] | None:
     """Split an address line into its options; the key "" holds the address."""
     options: dict[str, str] = {}
-    words = iter(item.words)
+    words = iter(entry.words)
     for word in words:
         if word in _WITH_VALUE:
             options[word] = next(words, "")
             if not options[word]:
-                ledger.refuse(item.location, f"{word} needs a value")
+                ledger.refuse(entry.location, f"{word} needs a value")
                 return None
         elif word in _FLAGS:
             options[word] = ""
@@ -147,6 +177,6 @@ def _options(ledger: Ledger, item: Directive) -> dict[str, str] | None:
             options[""] = word
         else:
             problem = f"{quoted(word)} is not an option of an address; write one address per line"
-            ledger.refuse(item.location, problem)
+            ledger.refuse(entry.location, problem)
             return None
     return {"": ""} | options

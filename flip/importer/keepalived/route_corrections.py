@@ -1,4 +1,8 @@
-"""Where keepalived reads a route or rule differently from `ip`, whose syntax flip follows."""
+"""Describes where keepalived reads a route or rule differently from `ip`, which flip follows.
+
+`routing` uses this to import what keepalived installed, not what the line seems to say. `setting`
+is "routes" or "rules".
+"""
 
 from __future__ import annotations
 
@@ -28,12 +32,14 @@ def as_read(setting: str, words: Sequence[str]) -> Iterator[tuple[str, str | Non
         if skipping:
             yield "", f"skips the word after {before}"
         elif before in _ANY_BASE[setting] and _OCTAL.search(word):
-            yield _OCTAL.sub(lambda it: str(int(it[0], 8)), word), f"reads {word} as octal"
+            yield _OCTAL.sub(lambda number: str(int(number[0], 8)), word), f"reads {word} as octal"
         elif masked := _DOTTED_MASK.fullmatch(word):
             yield masked[1], "ignores a dotted netmask"
         else:
             yield word, None
-        skipping = not skipping and word in FAMILIES and before not in ("via", "gw", *_NAMING)
+        # keepalived skips the word after an address family, except in a gateway or as a name.
+        is_family = word in FAMILIES and before not in ("via", "gw", *_NAMING)
+        skipping = is_family and not skipping
 
 
 def why_absent(setting: str, words: Sequence[str], parsed: Mapping[str, object]) -> str | None:
@@ -48,8 +54,9 @@ def why_absent(setting: str, words: Sequence[str], parsed: Mapping[str, object])
             return f"it does not know {word} here"
         if setting == "routes" and before in _DECIMAL and word.lower().startswith("0x"):
             return f"it expects a decimal number after {before}"
-        placed = before != "to" and any(map(_is_destination, words[at + 1 : at + 2]))
-        if setting == "routes" and word in TYPES and not placed:
+        following = words[at + 1 : at + 2]
+        directly_before_destination = before != "to" and any(map(_is_destination, following))
+        if setting == "routes" and word in TYPES and not directly_before_destination:
             return f"it expects the destination directly after {word}, and no 'to'"
     if setting == "routes" and "dev" not in parsed and not _finds_interface(parsed):
         return "Linux refuses it without dev"

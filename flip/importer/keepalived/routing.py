@@ -1,4 +1,8 @@
-"""Reading of `virtual_routes` and `virtual_rules`, into entries that flip installs alike."""
+"""Reads `virtual_routes` and `virtual_rules`, for `reading`.
+
+Each entry is rewritten so that flip installs what keepalived did, including the priorities and
+metrics that the file leaves implicit. `setting` is always "routes" or "rules".
+"""
 
 from __future__ import annotations
 
@@ -51,57 +55,65 @@ class RouteReader:
 
         :param setting: "routes" or "rules".
         """
-        return tuple(filter(None, (self._entry(item, setting, link) for item in items)))
+        return tuple(filter(None, (self._entry(entry, setting, link) for entry in items)))
 
-    def _entry(self, item: Directive, setting: str, link: InstanceLink) -> VirtualRoute | None:
-        terms = [*pairwise(("", *item.words))]
-        if setting == "rules" and any(key in _DEVICES and it == link.macvlan for key, it in terms):
+    def _entry(self, entry: Directive, setting: str, link: InstanceLink) -> VirtualRoute | None:
+        """Convert one route or rule; return None if flip leaves it out."""
+        devices = [word for keyword, word in pairwise(entry.words) if keyword in _DEVICES]
+        if setting == "rules" and link.macvlan in devices:
             self._ledger.unsupported(
-                item,
+                entry,
                 f"flip's macvlan is not named {link.macvlan}. Select the packets with from or to"
                 " instead, or add the rule with the name that 'ip link' shows once flip runs.",
             )
             return None
-        read = [*route_corrections.as_read(setting, item.words)]
-        words = [*self._words(item, [word for word, _ in read if word], setting, link)]
-        misread = " and ".join(dict.fromkeys(change for _, change in read if change))
+        corrected = [*route_corrections.as_read(setting, entry.words)]
+        words = [*self._words(entry, [word for word, _ in corrected if word], setting, link)]
+        misread = " and ".join(dict.fromkeys(change for _, change in corrected if change))
         if advice := _why_left_out(setting, words, misread):
-            self._ledger.unsupported(item, advice)
+            self._ledger.unsupported(entry, advice)
             return None
         text = " ".join(words)
         if misread:
             advice = f"keepalived {misread}, so flip has: {text}. Correct that if it is wrong."
-            self._ledger.unsupported(item, advice)
-        if setting == "rules" and "priority" not in (RULE_WORDS.get(it, it) for it in words):
+            self._ledger.unsupported(entry, advice)
+        text += self._implicit_order(setting, words)
+        self._ledger.converted(entry, f'"{setting}"')
+        return VirtualRoute(entry, text, READERS[setting](text))
+
+    def _implicit_order(self, setting: str, words: Sequence[str]) -> str:
+        """Return the priority or metric to append to an entry that has none, or ""."""
+        text = " ".join(words)
+        if setting == "rules" and "priority" not in (RULE_WORDS.get(word, word) for word in words):
             # Among rules of equal priority the first would win, but in keepalived the last does.
             rule = READERS[setting](text)
             ipv6 = ":" in rule["from" if "from" in rule else "to"]
-            text += f" priority {next(self._priorities[ipv6])}"
-        if setting == "routes" and "metric" not in (ROUTE_WORDS.get(it, it) for it in words):
+            return f" priority {next(self._priorities[ipv6])}"
+        if setting == "routes" and "metric" not in (ROUTE_WORDS.get(word, word) for word in words):
             ipv6 = ":" in READERS[setting](text)["to"]
-            text += f" metric {IPV6_METRIC}" if ipv6 else ""
-        self._ledger.converted(item, f'"{setting}"')
-        return VirtualRoute(item, text, READERS[setting](text))
+            return f" metric {IPV6_METRIC}" if ipv6 else ""
+        return ""
 
     def _words(
-        self, item: Directive, words: Sequence[str], setting: str, link: InstanceLink
+        self, entry: Directive, words: Sequence[str], setting: str, link: InstanceLink
     ) -> Iterator[str]:
+        """Yield the words in flip's syntax, and report the omitted ones that had an effect."""
         for before, word in pairwise(("", *words)):
             if before in _DEVICES:
-                yield link.real(self._ledger.interface(item, word))
+                yield link.real(self._ledger.interface(entry, word))
             elif before == "protocol":
                 self._ledger.difference(
                     "protocol of routes and rules",
                     "flip marks all of its routes and rules with protocol 241. Adapt the filters"
                     " of any routing daemon that imports them.",
-                    item,
+                    entry,
                 )
             elif word in _YIELDING and setting == "routes":
                 self._ledger.difference(
                     "add and append in routes",
                     "With these, a route of the host with the same destination and metric wins."
                     " flip's route overrides it; to prevent that, give flip's a higher metric.",
-                    item,
+                    entry,
                 )
             elif word not in _ONLY_FOR_KEEPALIVED[setting]:
                 # Linux ignores the host bits, except in an IPv4 route, which it refuses.

@@ -1,4 +1,7 @@
-"""The notes on what a script that is slow, or fails only briefly, causes in each program."""
+"""Reports where flip and keepalived treat a slow or briefly failing check script differently.
+
+`conversion` calls `report` for each finished check, whose times are in milliseconds.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The programs that flip runs in keepalived's place, their users, and what will fail in them."""
+"""Converts and reviews the check and notify scripts that flip runs in keepalived's place.
+
+`conversion` calls `ScriptConversion.add` for each system. keepalived usually runs scripts as root,
+whereas flip runs them as its own user in a sandbox, unless the import has ``--script-users``. The
+review reports what will fail there, and refuses a script that relies on keepalived itself.
+"""
 
 from __future__ import annotations
 
@@ -44,6 +49,23 @@ class ScriptConversion:
         :param tracked: the trackers of each of its checks.
         :param service: the units that it has, or could have with ``--units``.
         """
+        programs = self._review_checks(system, tracked)
+        # Scripts that become "units" are no longer run.
+        replaced = service.commands if service and self._options.units else frozenset()
+        programs += self._review_notify_commands(plan, replaced)
+        if hooks := notify.settings(self._notify_scripts(plan, replaced), system.servers):
+            system.settings |= hooks
+            for topic, text in notify.DIFFERENCES:
+                self._ledger.difference(topic, text)
+        if service:
+            trackers = (tracker for by_node in tracked.values() for tracker in by_node.values())
+            self._review_units(service, trackers)
+        return programs
+
+    def _review_checks(
+        self, system: ImportedSystem, tracked: Mapping[str, health.Tracked]
+    ) -> list[Program]:
+        """Review a system's checks, give them their users if asked, and return their programs."""
         programs = []
         for check in system.settings.get("check", ()):
             if self._options.script_users:
@@ -53,21 +75,22 @@ class ScriptConversion:
                 if run := tracker.check.get("run"):
                     line = (tracker.command or tracker).directive
                     programs.append(Program(node, run[0], line.location, check.get("user")))
-        replaced = service.commands if service and self._options.units else frozenset()
+        return programs
+
+    def _review_notify_commands(
+        self, plan: SystemPlan, replaced: Collection[Command]
+    ) -> list[Program]:
+        """Review the notify scripts that units do not replace, and return their programs."""
+        programs = []
         for node in plan.everywhere:
-            for command in (it for owner in plan.owners(node) for it in owner.commands.values()):
-                if command not in replaced:
+            for owner in plan.owners(node):
+                for command in owner.commands.values():
+                    if command in replaced:
+                        continue
                     self.review_notify(command)
                     user = command.account if self._options.script_users else None
-                    programs.append(
-                        Program(node, command.argv[0], command.directive.location, user)
-                    )
-        if hooks := notify.settings(self._notify_scripts(plan, replaced), system.servers):
-            system.settings |= hooks
-            for topic, text in notify.DIFFERENCES:
-                self._ledger.difference(topic, text)
-        if service:
-            self._service(service, (it for one in tracked.values() for it in one.values()))
+                    location = command.directive.location
+                    programs.append(Program(node, command.argv[0], location, user))
         return programs
 
     def _notify_scripts(
@@ -81,12 +104,14 @@ class ScriptConversion:
         for (position, name), owners in parts.items():
             commands = {
                 node: {
-                    keyword: it.argv for keyword, it in owner.commands.items() if it not in replaced
+                    keyword: command.argv
+                    for keyword, command in owner.commands.items()
+                    if command not in replaced
                 }
                 for node, owner in owners.items()
             }
             users = {
-                node: {keyword: it.account for keyword, it in owner.commands.items()}
+                node: {keyword: command.account for keyword, command in owner.commands.items()}
                 for node, owner in owners.items()
                 if self._options.script_users
             }
@@ -95,7 +120,8 @@ class ScriptConversion:
                 for node, owner in owners.items()
                 if isinstance(owner, Instance) and node in plan.instances
             }
-            yield notify.Scripts(name, commands, priorities, position == len(plan.model), users)
+            is_group = position == len(plan.model)  # the group follows the instances
+            yield notify.Scripts(name, commands, priorities, is_group, users)
 
     def review_check(self, tracker: Tracker) -> None:
         """Review a check. Refuse it if it relies on keepalived for the failover."""
@@ -112,11 +138,12 @@ class ScriptConversion:
         line = command.directive
         if caveat := probes.probe(command.argv).caveat:
             ledger.difference("converted checks", caveat, line)
-        if tracker.check.get("run") not in (None, [*command.argv]):
+        was_rewritten = tracker.check.get("run") not in (None, [*command.argv])
+        if was_rewritten:
             self._confirm_signal(command)
         if "run" not in tracker.check:
             return
-        found = self._effects(tuple(tracker.check["run"]))
+        effects = self._effects(tuple(tracker.check["run"]))
         for obstacle in script_review.lost_failovers(command.argv):
             ledger.refuse(line.location, obstacle.message)
         if tracker.stops:
@@ -128,7 +155,7 @@ class ScriptConversion:
                 " down until it was started.",
                 line,
             )
-        if found.unread:
+        if effects.unread:
             ledger.action(
                 "checks that cannot be read here",
                 "A script that stops keepalived to cause a failover must exit with a status other"
@@ -136,7 +163,7 @@ class ScriptConversion:
                 " on each node, and refuse one that does not.",
                 line,
             )
-        self._review(command, found, notifies=False)
+        self._review(command, effects, notifies=False)
 
     def _confirm_signal(self, command: Command) -> None:
         """Report a test with signal 0 that may never have worked, whereas its replacement will."""
@@ -162,19 +189,24 @@ class ScriptConversion:
             self._ledger.refuse(command.directive.location, obstacle.message)
         self._review(command, self._effects(command.argv), notifies=True)
 
-    def _review(self, command: Command, found: Effects, *, notifies: bool) -> None:
+    def _review(self, command: Command, effects: Effects, *, notifies: bool) -> None:
+        """Report what must change in a script, and whether it needs the user that it had."""
         ledger = self._ledger
         line = command.directive
-        for note in script_review.remarks(found, notifies=notifies):
+        for note in script_review.remarks(effects, notifies=notifies):
             ledger.actions.append(replace(note, locations=note.locations or (line.location,)))
         if self._options.script_users:
             self._confirm_user(command)
-        elif reasons := [*found.closed, *found.privileged]:
-            self._recommend_users(command, f"This will fail as flip's user: {_few(reasons)}.")
-        elif programs := [*found.unread, *found.unknown]:
+        elif reasons := [*effects.closed, *effects.privileged]:
+            self._recommend_users(
+                command, f"This will fail as flip's user: {_first_and_count(reasons)}."
+            )
+        elif programs := [*effects.unread, *effects.unknown]:
             test = "" if notifies else " 'flip cutover --check' tries every check as flip's user."
             self._recommend_users(
-                command, f"The import cannot tell what {_few(programs)} needs.{test}", known=False
+                command,
+                f"The import cannot tell what {_first_and_count(programs)} needs.{test}",
+                known=False,
             )
         else:
             ledger.difference(
@@ -185,10 +217,13 @@ class ScriptConversion:
             )
 
     def _recommend_users(self, command: Command, reason: str, *, known: bool = True) -> None:
+        """Recommend ``--script-users``; `known` is whether the script certainly needs it."""
+        topic = "scripts that need their user" if known else "scripts that may need their user"
+        advice = "Change that, or" if known else "If it needs privileges,"
         self._ledger.action(
-            "scripts that need their user" if known else "scripts that may need their user",
-            f"{reason} {'Change that, or' if known else 'If it needs privileges,'} import with"
-            f" --script-users to keep it running as {command.account}.",
+            topic,
+            f"{reason} {advice} import with --script-users to keep it running as"
+            f" {command.account}.",
             command.directive,
         )
         self._ledger.action("the cost of --script-users", COST)
@@ -203,13 +238,15 @@ class ScriptConversion:
                 command.directive,
             )
 
-    def _service(self, service: Service, checks: Iterable[Tracker]) -> None:
+    def _review_units(self, service: Service, checks: Iterable[Tracker]) -> None:
         """Review the units of a system, or recommend them.
 
         :param checks: those that the system keeps.
         """
         names = ", ".join(service.units)
-        lines = sorted((one.directive for one in service.commands), key=lambda it: it.location)
+        lines = sorted(
+            (command.directive for command in service.commands), key=lambda line: line.location
+        )
         if not self._options.units:
             self._ledger.action(
                 "scripts that only start and stop units",
@@ -226,12 +263,15 @@ class ScriptConversion:
             " added, so they must listen on all addresses. The cutover can restart them.",
             *lines,
         )
-        if files := [one.directive for one in service.commands if self._effects(one.argv).files]:
+        script_files = [
+            command.directive for command in service.commands if self._effects(command.argv).files
+        ]
+        if script_files:
             self._ledger.action(
                 "confirm the scripts of the other nodes",
                 "The import has read only this host's copies, and no node will run them. If a"
                 f" node's copy does more than start and stop {names}, import without --units.",
-                *files,
+                *script_files,
             )
         self._ledger.difference(
             "units",
@@ -249,6 +289,6 @@ class ScriptConversion:
                 )
 
 
-def _few(items: Sequence[str]) -> str:
+def _first_and_count(items: Sequence[str]) -> str:
     first, *rest = dict.fromkeys(items)
     return f"{first} (and {len(rest)} more)" if rest else first

@@ -1,4 +1,10 @@
-"""Reading of the scripts, processes and interfaces that instances and sync groups track."""
+"""Reads the scripts, processes and interfaces that instances and sync groups track.
+
+`reading` calls `read_script` and `read_process` for the blocks that define a tracker, and
+`read_tracked` for the `track_*` lists that use one. When a tracker without a weight fails, the
+instance enters FAULT and releases its addresses. A negative weight is added to the priority while
+the tracker is down, and a positive one while it is up.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +20,7 @@ from flip.importer.source import ImportRefused
 from flip.importer.syntax import Directive
 
 MAX_WEIGHT = 254
+_SHORTEST_TIME = 100  # milliseconds, for the interval and timeout of a check
 _UNUSED = "no check results from it"
 
 
@@ -36,7 +43,7 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Tracker:
-    """Something that is tracked.
+    """A script, process or interface whose state affects an instance.
 
     :ivar directive: the line that defines it or, once it is tracked, the line that tracks it.
     :ivar check: the settings of a flip check that passes while it is up.
@@ -62,7 +69,8 @@ class Tracker:
     @property
     def bonus(self) -> int:
         """What it adds to the priority of a healthy node."""
-        return abs(self.weight) if (self.weight > 0) != self.reverse else 0
+        raises_priority = self.weight <= 0 if self.reverse else self.weight > 0
+        return abs(self.weight) if raises_priority else 0
 
 
 Definitions = Mapping[tuple[str, str], Tracker]  # by the keyword that tracks them, and name
@@ -115,28 +123,24 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     fall, fall_line = block.number("fall", 1, 1000)
     init_fail = block.last("init_fail", values=0)
     block.finish({})
-    for seconds, line in ((interval, interval_line), (timeout, timeout_line)):
-        if line and seconds and seconds % 1:
-            ledger.difference(
-                "fractions of a second",
-                "flip keeps the fraction, as keepalived 2.3 does. keepalived 2.2.7 drops it, and"
-                " uses at least 1 s.",
-                line,
-            )
-    timing = (interval_line, timeout_line, rise_line, fall_line, init_fail)
+    _report_fraction(ledger, interval, interval_line)
+    _report_fraction(ledger, timeout, timeout_line)
+    timing_lines = (interval_line, timeout_line, rise_line, fall_line, init_fail)
     if account:
         ledger.not_needed(account, "only --script-users keeps it")
     if script is None:
         ledger.refuse(directive.location, "this vrrp_script has no script; add one or remove it")
         return None
-    command = read_command(ledger, script, ":".join(account.words[1:3]) if account else user)
+    if account:
+        user = ":".join(account.words[1:3])
+    command = read_command(ledger, script, user)
     if command is None:
         return None
     timeout = interval if timeout is None else timeout
     check = {
         **probe(command.argv).settings,
-        "interval": max(100, round((interval or 1) * 1000)),
-        "timeout": max(100, round((timeout or 1) * 1000)),
+        "interval": max(_SHORTEST_TIME, round((interval or 1) * 1000)),
+        "timeout": max(_SHORTEST_TIME, round((timeout or 1) * 1000)),
         "rise": int(rise or 1),
         "fall": int(fall or 1),
     }
@@ -150,10 +154,20 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
         )
     tracker = Tracker(directive.words[1], directive, check, command=command)
     if "run" in check:
-        found = script_effects.effects(check["run"])
-        stops = script_review.causes_failover(found)
-        tracker = replace(tracker, stops=stops, only_probes=found.only_probes)
-    return _defined(ledger, tracker, weight, (directive, script, weight, *timing))
+        effects = script_effects.effects(check["run"])
+        stops = script_review.causes_failover(effects)
+        tracker = replace(tracker, stops=stops, only_probes=effects.only_probes)
+    return _defined(ledger, tracker, weight, (directive, script, weight, *timing_lines))
+
+
+def _report_fraction(ledger: Ledger, seconds: float | None, line: Directive | None) -> None:
+    if line and seconds and seconds % 1:
+        ledger.difference(
+            "fractions of a second",
+            "flip keeps the fraction, as keepalived 2.3 does. keepalived 2.2.7 drops it, and"
+            " uses at least 1 s.",
+            line,
+        )
 
 
 def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
@@ -161,9 +175,9 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     block = Block(ledger, directive.block)
     process = block.last("process", first=True)
     weight = block.last("weight", first=True)
-    full = block.last("full_command", values=0)
-    match = block.last("param_match", values=0)
-    forbidden = any(one.words[:2] == ("quorum_max", "0") for one in directive.block or ())
+    full_command = block.last("full_command", values=0)
+    param_match = block.last("param_match", values=0)
+    forbidden = any(line.words[:2] == ("quorum_max", "0") for line in directive.block or ())
     limit = block.last("quorum_max", preferred="0") if forbidden else None
     timing, delays = process_delays.read(ledger, block, forbidden=forbidden)
     block.finish(vocabulary.PROCESS)
@@ -171,16 +185,25 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
         ledger.refuse(directive.location, "this block has no process; add one or remove it")
         return None
     name, *parameters = process.words[1:]
-    run = pgrep(name)
-    if full or parameters or match:
-        mode = match.words[-1] if match else ""
-        end = {"partial": "", "initial": "( |$)"}.get(mode, "$" if parameters or match else "( |$)")
+    if full_command or parameters or param_match:
+        end = _pattern_end(param_match, has_parameters=bool(parameters))
         run = ["pgrep", "-f", f"^{literal(' '.join(process.words[1:]))}{end}"]
+    else:
+        run = pgrep(name)
     if forbidden:  # only status 1 means that no process matches
         run = [SHELL, "-c", '"$@"; test $? = 1', "absent", *run]
     tracker = Tracker(directive.words[1], directive, {"run": run, **timing})
-    lines = (directive, process, weight, full, match, limit, *delays)
+    lines = (directive, process, weight, full_command, param_match, limit, *delays)
     return _defined(ledger, tracker, weight, lines)
+
+
+def _pattern_end(param_match: Directive | None, *, has_parameters: bool) -> str:
+    """Return the regular expression for what may follow the configured command line."""
+    mode = param_match.words[-1] if param_match else ""
+    if mode == "partial":
+        return ""
+    is_exact = mode != "initial" and (has_parameters or param_match is not None)
+    return "$" if is_exact else "( |$)"
 
 
 def _defined(
@@ -208,35 +231,36 @@ def read_tracked(ledger: Ledger, block: Block, definitions: Definitions) -> Iter
     """
     for keyword in ("track_script", "track_process", "track_interface"):
         seen = set()
-        for item in block.items(keyword):
-            tracker = definitions.get((keyword, item.keyword))
+        for entry in block.items(keyword):
+            tracker = definitions.get((keyword, entry.keyword))
             if keyword == "track_interface":
-                tracker = link(ledger.interface(item, item.keyword), item)
+                tracker = link(ledger.interface(entry, entry.keyword), entry)
             if tracker is None:
                 ledger.unsupported(
-                    item,
+                    entry,
                     "Nothing of this name is defined above, so keepalived ignores the line, as"
                     " flip does. To use it, define it above and import again.",
                 )
-            elif item.keyword in seen:
-                ledger.not_needed(item, "a duplicate")
+            elif entry.keyword in seen:
+                ledger.not_needed(entry, "a duplicate")
             else:
-                seen.add(item.keyword)
-                yield _with_options(ledger, replace(tracker, directive=item))
+                seen.add(entry.keyword)
+                yield _with_options(ledger, replace(tracker, directive=entry))
 
 
 def _with_options(ledger: Ledger, tracker: Tracker) -> Tracker:
-    item = tracker.directive
-    match item.words[1:]:
+    """Apply the `weight` and `reverse` of a `track_*` entry, which override the definition's."""
+    entry = tracker.directive
+    match entry.words[1:]:
         case ():
             return tracker
         case ("weight", word, *rest) if {*rest} <= {"reverse", "noreverse", "no_reverse"}:
-            weight = int(ledger.number(item, word, -MAX_WEIGHT, MAX_WEIGHT) or 0)
+            weight = int(ledger.number(entry, word, -MAX_WEIGHT, MAX_WEIGHT) or 0)
             reverse = "reverse" in rest if rest else tracker.reverse
             return replace(tracker, weight=weight, reverse=reverse)
     ledger.refuse(
-        item.location,
-        f"expected only 'weight NUMBER [reverse]' after {quoted(item.keyword)}; write one entry"
+        entry.location,
+        f"expected only 'weight NUMBER [reverse]' after {quoted(entry.keyword)}; write one entry"
         " per line",
     )
     return tracker

@@ -1,18 +1,22 @@
-"""Conversion of notify scripts that only start and stop systemd units to `units`."""
+"""Recognizes notify scripts that only start and stop systemd units, so that `units` replaces them.
+
+`conversion` calls `service` for each system. The scripts are interpreted, never run, for each of
+keepalived's states. A script that may do anything else stays a notify script.
+"""
 
 from __future__ import annotations
 
 import os
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from flip.config.sections.units import KINDS, NAME
 from flip.importer import shell
 from flip.importer.keepalived.matching import SystemPlan
-from flip.importer.keepalived.reading import Instance
+from flip.importer.keepalived.reading import Group, Instance
 from flip.importer.keepalived.trackers import Command, Tracker
 from flip.importer.source import ImportRefused, read_text
 
@@ -48,36 +52,52 @@ class Service:
 
 def service(plan: SystemPlan) -> Service | None:
     """Return the units that every node starts as master and stops as backup, if there are any."""
-    found = [_on_node(plan, node) for node in plan.everywhere]
-    services = [one for one in found if one is not None]
-    if len(services) < len(found) or len({one.units for one in services}) > 1:
+    by_node = [_on_node(plan, node) for node in plan.everywhere]
+    services = [candidate for candidate in by_node if candidate is not None]
+    if len(services) < len(by_node) or len({candidate.units for candidate in services}) > 1:
         return None
-    return Service(services[0].units, frozenset().union(*(one.commands for one in services)))
+    commands = frozenset().union(*(candidate.commands for candidate in services))
+    return Service(services[0].units, commands)
 
 
 def _on_node(plan: SystemPlan, node: str) -> Service | None:
-    addresses = (it for one in plan.everywhere[node] for it in one.addresses.values())
-    if len({(it.interface, it.label, it.virtual_mac) for it in addresses}) > 1:
+    """Return the units that one node starts as master and stops as backup, if there are any."""
+    if len({(vip.interface, vip.label, vip.virtual_mac) for vip in plan.vips(node)}) > 1:
         return None  # the VIPs become one group, which has one `config`
     steps: dict[str, list[Step]] = {state: [] for state in STATES}
     commands = set()
     for owner in plan.owners(node):
-        kind = "INSTANCE" if isinstance(owner, Instance) else "GROUP"
         for keyword, command in owner.commands.items():
-            calls = {keyword.removeprefix("notify_").upper(): command.argv}
-            if keyword == "notify":
-                calls = {state: (*command.argv, kind, owner.name, state, "0") for state in STATES}
-            own = {state: _steps(argv) for state, argv in calls.items()}
-            if None not in own.values() and any(own.values()):
+            calls = _calls(owner, keyword, command)
+            by_state = {state: _steps(argv) for state, argv in calls.items()}
+            only_controls_units = None not in by_state.values() and any(by_state.values())
+            if only_controls_units:
                 commands.add(command)
-                for state, more in own.items():
-                    steps[state] += more or ()
+                for state, state_steps in by_state.items():
+                    steps[state] += state_steps or ()
+    units = _master_units(steps)
+    return Service(units, frozenset(commands)) if units else None
+
+
+def _calls(owner: Instance | Group, keyword: str, command: Command) -> dict[str, tuple[str, ...]]:
+    """Return the command line with which keepalived calls a notify script, by state."""
+    if keyword != "notify":
+        return {keyword.removeprefix("notify_").upper(): command.argv}
+    kind = "INSTANCE" if isinstance(owner, Instance) else "GROUP"
+    return {state: (*command.argv, kind, owner.name, state, "0") for state in STATES}
+
+
+def _master_units(steps: Mapping[str, Sequence[Step]]) -> tuple[str, ...]:
+    """Return the units that MASTER starts and BACKUP stops; none if any other step occurs."""
     units = tuple(dict.fromkeys(unit for _, unit in steps["MASTER"]))
-    starts, stops = ({(verb, unit) for unit in units} for verb in ("start", "stop"))
-    exact = {*steps["MASTER"]} == starts and {*steps["BACKUP"]} == stops
-    if units and exact and {*steps["FAULT"], *steps["STOP"]} <= stops:
-        return Service(units, frozenset(commands))
-    return None
+    starts = {("start", unit) for unit in units}
+    stops = {("stop", unit) for unit in units}
+    follow_master = (
+        {*steps["MASTER"]} == starts
+        and {*steps["BACKUP"]} == stops
+        and {*steps["FAULT"], *steps["STOP"]} <= stops
+    )
+    return units if follow_master else ()
 
 
 def _steps(argv: Sequence[str]) -> list[Step] | None:
@@ -87,7 +107,8 @@ def _steps(argv: Sequence[str]) -> list[Step] | None:
     if (script := shell.inline_script(argv)) is not None:
         return _interpret(script, argv[3:])
     by_shell = os.path.basename(argv[0]) in shell.SHELLS and len(argv) > 1
-    argv = argv[by_shell:]
+    if by_shell:
+        argv = argv[1:]
     try:
         script = read_text(argv[0]) if os.path.isabs(argv[0]) else ""
     except ImportRefused:
@@ -101,7 +122,9 @@ def _control(argv: Sequence[str]) -> list[Step] | None:
     words = [word for word in argv if word not in _FLAGS]
     if words and os.path.basename(words[0]) == "sudo":
         words = words[1:]
-    match [*map(os.path.basename, words[:1]), *words[1:]]:
+    if not words:
+        return None
+    match [os.path.basename(words[0]), *words[1:]]:
         case ["systemctl", verb, *names] if names:
             pass
         case ["service", name, verb]:
@@ -110,48 +133,74 @@ def _control(argv: Sequence[str]) -> list[Step] | None:
             names = [name]
         case _:
             return None
-    units = [name if re.search(rf"\.({KINDS})$", name) else f"{name}.service" for name in names]
+    units = [_unit_name(name) for name in names]
     valid = all(re.fullmatch(NAME, unit) and unit != "keepalived.service" for unit in units)
     return [(_VERBS[verb], unit) for unit in units] if valid and verb in _VERBS else None
+
+
+def _unit_name(name: str) -> str:
+    """Complete a name without a suffix, as systemctl does."""
+    return name if re.search(rf"\.({KINDS})$", name) else f"{name}.service"
 
 
 def _interpret(script: str, argv: Sequence[str]) -> list[Step] | None:
     """Follow a script of assignments, messages, unit commands and a `case` that is not nested."""
     variables = {str(number): word for number, word in enumerate(argv)}
     steps: list[Step] = []
-    subject: str | None = None  # of the open `case`
-    active = True
-    matched = False
+    branch = _CaseBranch()
     for statement in shell.statements(script):
-        keywords = iter(statement.keywords)
-        for keyword in keywords:
-            if keyword == "case" and subject is None:
-                subject = shell.expanded(shell.unquoted(next(keywords)), variables)
-                matched = False
-                next(keywords)
-            elif keyword == "esac":
-                subject = None
-                active = True
-            elif keyword[1:].endswith(")") and subject is not None and "$" not in subject:
-                patterns = shell.unquoted(keyword[:-1]).split("|")
-                active = not matched and any(fnmatchcase(subject, one) for one in patterns)
-                matched |= active
-            else:
-                return None
-        if statement.end not in (";", ";;"):
+        if not branch.follow(statement.keywords, variables) or statement.end not in (";", ";;"):
             return None
-        if active and statement.text.split()[:1] == ["exit"]:
+        if not branch.is_taken:
+            continue
+        if statement.text.split()[:1] == ["exit"]:
             break
-        if active:
-            if (more := _execute(statement, variables)) is None:
-                return None
-            steps += more
+        statement_steps = _execute(statement, variables)
+        if statement_steps is None:
+            return None
+        steps += statement_steps
     return steps
 
 
+class _CaseBranch:
+    """The position of the interpreter in a `case`.
+
+    :ivar is_taken: whether the shell would run the current statement.
+    """
+
+    def __init__(self) -> None:
+        self.is_taken = True
+        self._subject: str | None = None  # of the open `case`
+        self._has_matched = False
+
+    def follow(self, keywords: Iterable[str], variables: Mapping[str, str]) -> bool:
+        """Apply the keywords in front of a statement; return False if one is not understood."""
+        words = iter(keywords)
+        for word in words:
+            subject = self._subject
+            is_pattern = len(word) > 1 and word.endswith(")")
+            if word == "case" and subject is None:
+                self._subject = shell.expanded(shell.unquoted(next(words)), variables)
+                self._has_matched = False
+                next(words)  # "in"
+            elif word == "esac":
+                self._subject = None
+                self.is_taken = True
+            elif is_pattern and subject is not None and "$" not in subject:
+                patterns = shell.unquoted(word[:-1]).split("|")
+                self.is_taken = not self._has_matched and any(
+                    fnmatchcase(subject, pattern) for pattern in patterns
+                )
+                self._has_matched |= self.is_taken
+            else:
+                return False
+        return True
+
+
 def _execute(statement: shell.Statement, variables: dict[str, str]) -> list[Step] | None:
+    """Return the steps of a statement, or None if it may do more. Record its assignment."""
     command, *others = statement.commands()
-    if command.outputs or any(one.name != "date" for one in others):
+    if command.outputs or any(inner.name != "date" for inner in others):
         return None
     if not command.words:
         if assignment := shell.ASSIGNMENT.fullmatch(statement.text):
@@ -166,5 +215,8 @@ def _execute(statement: shell.Statement, variables: dict[str, str]) -> list[Step
 def exclusive(services: Iterable[Service | None]) -> list[Service | None]:
     """Replace the services that share a unit with None, because a unit has one system."""
     services = list(services)
-    uses = Counter(unit for one in services if one for unit in one.units)
-    return [one if one and all(uses[it] == 1 for it in one.units) else None for one in services]
+    uses = Counter(unit for candidate in services if candidate for unit in candidate.units)
+    return [
+        candidate if candidate and all(uses[unit] == 1 for unit in candidate.units) else None
+        for candidate in services
+    ]

@@ -1,4 +1,8 @@
-"""The directives that are never converted, by block, each with the reason or the alternative."""
+"""Lists the directives that are never converted, each with the reason or the alternative.
+
+There is one `Vocabulary` for each kind of block: `TOP` for the file, `GLOBAL` for `global_defs`,
+and so on. `Block.finish` looks up in it the directives that no reader has taken.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ from collections.abc import Mapping
 
 from flip.importer.model import Disposition
 
-Vocabulary = Mapping[str, tuple[Disposition, str]]
+Vocabulary = Mapping[str, tuple[Disposition, str]]  # the outcome and its explanation, by keyword
 
 # Keywords that decide where an address goes. As a surplus word or in the wrong block, they show
 # that the file does not say what its author meant.
@@ -59,7 +63,8 @@ _INSTANCE_ANNOUNCING = (
     " garp_extra_if vmac_garp_intvl"
 )
 _GLOBAL_ANNOUNCING = " ".join(
-    f"vrrp_{one}" for one in f"{_INSTANCE_ANNOUNCING} garp_interval gna_interval min_garp".split()
+    f"vrrp_{keyword}"
+    for keyword in f"{_INSTANCE_ANNOUNCING} garp_interval gna_interval min_garp".split()
 )
 
 # The topic and text for directives that flip works without, but whose effect can be noticed.
