@@ -1,4 +1,9 @@
-"""The order of the checks that one host makes before a cutover stops anything."""
+"""Runs the checks that one host makes before a cutover stops anything.
+
+`flip cutover` calls `Checklist.check` first, and `confirm` once the commands on all hosts have met.
+The checks themselves are mostly in `preflight`, `scripts` and `service`. Their order matters: no
+script is run before it is known not to rely on keepalived.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,8 @@ from flip.programs.hooks import find_hooks
 from flip.units.rehearsal import Rehearsal, rehearse
 
 LISTENING = 2.5  # seconds to wait for the advertisement of a VRRP master
-VIRTUAL_SERVERS, HEADING = Path("/proc/net/ip_vs"), 3  # the kernel's table; lines
+VIRTUAL_SERVERS = Path("/proc/net/ip_vs")  # the kernel's LVS table
+HEADING = 3  # lines at the top of that table
 
 
 class Checklist:
@@ -54,7 +60,7 @@ class Checklist:
         self._addresses = addresses
         self._say = say
         self._to_flip = isinstance(new, FlipDaemon)
-        self._versions = {str(config.path): _version(str(config.path))}
+        self._checked_contents = {str(config.path): _contents(str(config.path))}
 
     def check(self, *, omits: bool, by_unit: bool, run_scripts: bool, unprivileged: bool) -> bool:
         """Check this host; return whether flip must acquire its VIPs before the standbys start.
@@ -70,14 +76,9 @@ class Checklist:
         scope = self._scope
         self._check_daemons()
         running = _keepalived() if self._old.name == "keepalived" else None
-        installed = running and self._read(running)
+        installed = self._check_keepalived(running) if running else None
         scripts = ScriptComparison(config, running, installed)
-        if self._to_flip or not run_scripts:  # a missing program must not block the way back
-            hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
-            if not run_scripts:
-                others = _notify_commands(installed if self._to_flip else self._next_keepalived())
-                doubts = scripts.doubts() if self._to_flip else ()
-                check_scripts(hooks, {name for name, _ in scope.vips.values()}, others, doubts)
+        self._check_programs(scripts, installed, run_scripts)
         scope.check_absent_servers()
         if not self._to_flip:
             if not run_scripts and self._old.is_running():
@@ -88,9 +89,8 @@ class Checklist:
         self._check_sources()
         if omits:
             scope.check_advertisers(self._masters())
-        if by_unit and (unit := unit_of(processes(self._old.name))):
-            managed = {one for name in config.me.systems for one in config.systems[name].units}
-            check_dependencies(unit, f"{self._new.unit}.service", managed)
+        if by_unit:
+            self._check_unit_dependencies()
         if running:
             check_scripts_end([*processes(self._old.name)], time.sleep)
         scripts.check_failovers()
@@ -105,7 +105,10 @@ class Checklist:
 
         :raises CutoverFailed: one is not.
         """
-        if changed := [one for one, version in self._versions.items() if _version(one) != version]:
+        changed = [
+            file for file, contents in self._checked_contents.items() if _contents(file) != contents
+        ]
+        if changed:
             raise CutoverFailed(f"{few(changed)} changed after it was checked. Run this again.")
 
     def check_finished(self) -> None:
@@ -140,7 +143,27 @@ class Checklist:
                 " it, or use --unit, or --start-flip and --stop-flip."
             )
 
-    def _read(self, running: Keepalived) -> Installed | None:
+    def _check_programs(
+        self, scripts: ScriptComparison, installed: Installed | None, run_scripts: bool
+    ) -> None:
+        """Check that flip's programs exist and, unless `run_scripts`, that scripts are harmless."""
+        if run_scripts and not self._to_flip:
+            return  # a missing program must not block the way back
+        hooks = find_hooks(self._config, os.environ.get("PATH", os.defpath))
+        if run_scripts:
+            return
+        keepalived = installed if self._to_flip else self._next_keepalived()
+        doubts = scripts.doubts() if self._to_flip else ()
+        systems = {name for name, _ in self._scope.vips.values()}
+        check_scripts(hooks, systems, _notify_commands(keepalived), doubts)
+
+    def _check_unit_dependencies(self) -> None:
+        if old_unit := unit_of(processes(self._old.name)):
+            config = self._config
+            managed = {unit for name in config.me.systems for unit in config.systems[name].units}
+            check_dependencies(old_unit, f"{self._new.unit}.service", managed)
+
+    def _check_keepalived(self, running: Keepalived) -> Installed | None:
         """Return what keepalived does, or None if its file is unreadable.
 
         :raises CutoverFailed: it runs other files, or its stop would delete what flip lacks.
@@ -153,7 +176,7 @@ class Checklist:
             )
             installed = None
         files = installed.files if installed else (running.file,)
-        self._versions |= {one: _version(one) for one in files}
+        self._checked_contents |= {file: _contents(file) for file in files}
         if changed := running.changed(files):
             raise CutoverFailed(
                 f"{few(changed)} changed after keepalived read its configuration, so a rollback"
@@ -182,6 +205,7 @@ class Checklist:
         return None
 
     def _rehearse(self, by_unit: bool) -> Rehearsal:
+        """Try flip's start and checks as its service would run them, or else as root."""
         path = self._config.path
         id = self._config.id
         unit = self._new.unit
@@ -194,6 +218,7 @@ class Checklist:
         return rehearse(None, path, id)
 
     def _check_sources(self) -> None:
+        """Report the VIPs that cease to be source addresses; fail if the host may masquerade."""
         if not (ips := yielding(listed(), self._addresses)):
             return
         change = (
@@ -217,10 +242,12 @@ class Checklist:
 
 
 def _notify_commands(installed: Installed | None) -> list[tuple[str, ...]]:
-    return [one.argv for one in installed.scripts if one.check is None] if installed else []
+    if installed is None:
+        return []
+    return [script.argv for script in installed.scripts if script.check is None]
 
 
-def _version(file: str) -> bytes | None:
+def _contents(file: str) -> bytes | None:
     with suppress(OSError):
         return Path(file).read_bytes()
     return None

@@ -1,4 +1,8 @@
-"""The two daemons of a cutover: how to start and stop them, and how to tell their state."""
+"""Describes the two daemons of a cutover: how to start and stop them, and how to read their state.
+
+`ManagedDaemon` is keepalived or vippy, which is recognized by its processes. `FlipDaemon` is flip,
+which is asked through its control socket. `procedure` runs their `start` and `stop` commands.
+"""
 
 from __future__ import annotations
 
@@ -80,9 +84,9 @@ class ManagedDaemon:
             done = _systemctl("enable" if enabled else "disable", self.unit)
         except NoExitStatus as error:
             return error.details
-        return (
-            f"'{shlex.join(done.args)}' failed: {done.stdout.strip()}" if done.returncode else None
-        )
+        if done.returncode:
+            return f"'{shlex.join(done.args)}' failed: {done.stdout.strip()}"
+        return None
 
     def is_running(self) -> bool:
         """Return whether one of its processes is in this network namespace."""
@@ -162,11 +166,15 @@ class FlipDaemon(ManagedDaemon):
         if status["status"] != "active":
             return "flip is not ready"
         for name, system in status["systems"].items():
-            missing = sorted({datum for one, datum in points if one == name} - {*system["held"]})
-            if missing:
-                why = system["failed"].get(missing[0]) or system["waiting"].get(missing[0])
-                why = why or system["ineligible"] or "it is placed on another node"
-                return f"flip does not hold {few(missing)}: {why}"
+            expected = {datum for system_name, datum in points if system_name == name}
+            if missing := sorted(expected - {*system["held"]}):
+                reason = (
+                    system["failed"].get(missing[0])
+                    or system["waiting"].get(missing[0])
+                    or system["ineligible"]
+                    or "it is placed on another node"
+                )
+                return f"flip does not hold {few(missing)}: {reason}"
         return None
 
     def needs_peers(self, points: Collection[Point]) -> bool:
@@ -204,7 +212,7 @@ def processes(name: str) -> Iterator[Path]:
             words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
             names = [os.path.basename(word) for word in words[:2]]
             program = names[-1] if names[0] in INTERPRETERS else names[0]
-            if program == "keepalived" and "C" in options(words[1:]):
+            if program == "keepalived" and "C" in options(words[1:]):  # --check: only LVS
                 continue
             if program in PROGRAMS[name] and _shares_network(pid):
                 yield Path("/proc", pid)

@@ -1,4 +1,7 @@
-"""The temporary nftables rules of a cutover. Each table is deleted when `cleanup` is closed."""
+"""Installs the temporary nftables rules of a cutover, and looks for masquerading rules.
+
+Each table that is installed here is deleted when `cleanup` is closed.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,9 @@ def mute(ips: Collection[str], links: Iterable[Link], cleanup: ExitStack) -> Non
         "arp saddr ip": [ip for ip in ips if ":" not in ip],
         "meta l4proto icmpv6 ip6 saddr": [ip for ip in ips if ":" in ip],
     }
-    rules = [f"{match} {{ {', '.join(some)} }} drop" for match, some in by_match.items() if some]
+    rules = [
+        f"{match} {{ {', '.join(listed)} }} drop" for match, listed in by_match.items() if listed
+    ]
     chains = "".join(_chain(link, f'egress device "{link.name}"', *rules) for link in links)
     _install("flip_cutover_mute", chains, "Stopping several owners at once", cleanup)
 
@@ -73,6 +78,7 @@ def _chain(link: Link, hook: str, *rules: str) -> str:
 
 
 def _install(name: str, chains: str, purpose: str, cleanup: ExitStack) -> None:
+    """Replace the table `name` with these chains; `purpose` is the subject of an error message."""
     if shutil.which("nft") is None:
         raise CutoverFailed(f"{purpose} needs the program nft, from the package nftables.")
     table = f"table netdev {name}"

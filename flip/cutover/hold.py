@@ -11,7 +11,7 @@ from __future__ import annotations
 import fcntl
 import socket
 import struct
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import ExitStack
 from typing import NamedTuple
 
@@ -41,7 +41,8 @@ from flip.kernel.netlink.rtnetlink import (
 )
 from flip.kernel.sockets import HostSockets
 
-SET_INTERFACE, TUN = 0x400454CA, 0x0001  # TUNSETIFF, IFF_TUN
+SET_INTERFACE = 0x400454CA  # TUNSETIFF
+TUN = 0x0001  # IFF_TUN
 OTHER_NAMESPACE = 37  # IFLA_LINK_NETNSID
 # Linux deletes all IPv4 routes through an interface together with its last address.
 PLACEHOLDER = "127.127.255.254"
@@ -71,29 +72,44 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
         return None
     loopback = LoopbackCopy(kernel, table, sources, cleanup)
     loopback.renew()
-    parents = dict(kernel.listing(all_links(), _macvlan_parent))
-    by_number = {link.number: link for link in table.links.values()}
     links = {table.links[address.interface] for address in addresses}
-    below = {link.name: by_number[parents.get(link.number, link.number)] for link in links}
-    for number in {table.links[one.interface].number for one in addresses if one.prefix < 32}:
+    below = _lasting_links(kernel, table, links)
+    with_subnet = {table.links[vip.interface].number for vip in addresses if vip.prefix < 32}
+    for number in with_subnet:
         kernel.execute([promote_secondaries(number)])  # the host's address may be a secondary
     for link in set(below.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
     cleanup.callback(remove_copies, kernel)
     add_copies(kernel, addresses, {link.number: below[link.name].number for link in links})
-    macs = {
-        (below[one.interface].name, pack(one.ip)): table.links[one.interface].mac
-        for one in addresses
-        if below[one.interface].announces and len(below[one.interface].mac) == 6
-    }
-    try:
-        responder = NeighbourResponder(macs, cleanup)
-    except OSError as error:
-        raise CutoverFailed(f"Cannot listen to ARP and neighbour discovery: {error}.") from error
+    responder = _responder(table, addresses, below, cleanup)
     macvlans = [(link, below[link.name]) for link in links if below[link.name] != link]
     if macvlans:
         bypass(macvlans, cleanup)
     return Hold(responder, loopback)
+
+
+def _lasting_links(
+    kernel: BlockingRequests, table: Table, links: Iterable[Link]
+) -> dict[str, Link]:
+    """Return, by name, what remains of each link without its daemon: itself, or its parent."""
+    parents = dict(kernel.listing(all_links(), _macvlan_parent))
+    by_number = {link.number: link for link in table.links.values()}
+    return {link.name: by_number[parents.get(link.number, link.number)] for link in links}
+
+
+def _responder(
+    table: Table, addresses: Iterable[Address], below: Mapping[str, Link], cleanup: ExitStack
+) -> NeighbourResponder:
+    """Answer for each address on the Ethernet link `below` its interface, with its present MAC."""
+    macs = {}
+    for address in addresses:
+        link = below[address.interface]
+        if link.announces and len(link.mac) == 6:
+            macs[link.name, pack(address.ip)] = table.links[address.interface].mac
+    try:
+        return NeighbourResponder(macs, cleanup)
+    except OSError as error:
+        raise CutoverFailed(f"Cannot listen to ARP and neighbour discovery: {error}.") from error
 
 
 def remove(addresses: Collection[Address]) -> None:
@@ -114,6 +130,10 @@ def _add_to_device(
     sources: set[Address],
     cleanup: ExitStack,
 ) -> None:
+    """Create the tun device, and add a copy of each address to it.
+
+    :param sources: the addresses that must stay usable as source addresses; see `uplinks`.
+    """
     try:
         device = cleanup.enter_context(open("/dev/net/tun", "rb", buffering=0))  # noqa: SIM115
         fcntl.ioctl(device, SET_INTERFACE, struct.pack("16sH22x", CUTOVER_INTERFACE.encode(), TUN))
@@ -123,8 +143,9 @@ def _add_to_device(
         ) from error
     number = socket.if_nametoindex(CUTOVER_INTERFACE)
     _change(kernel, set_up(number, up=True), f"bring up {CUTOVER_INTERFACE}")
-    for ip, source in {one.ip: one in sources for one in addresses}.items():
-        copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))
+    is_source = {address.ip: address in sources for address in addresses}
+    for ip, source in is_source.items():
+        copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))  # a /32 or /128
         request = new_address(copy, number, None, None, HOST, marked=False, source=source)
         _change(kernel, request, f"add {copy}")
 
@@ -138,8 +159,12 @@ def _keep_ipv4(
 ) -> None:
     """Add the placeholder to an interface whose only IPv4 addresses are VIPs."""
     placeholder = Address(link.name, PLACEHOLDER, 32)
-    here = {one for one in table.addresses if one.interface == link.name and one.version == 4}
-    if all(one.ip.startswith("127.") for one in here.difference(leaving)):
+    here = {
+        address
+        for address in table.addresses
+        if address.interface == link.name and address.version == 4
+    }
+    if all(address.ip.startswith("127.") for address in here.difference(leaving)):
         cleanup.callback(kernel.execute, [delete_address(placeholder, link.number)])
         request = new_address(placeholder, link.number, None, None, HOST, marked=False)
         _change(kernel, request, f"add {placeholder}")
@@ -155,4 +180,6 @@ def _macvlan_parent(message: Message) -> tuple[int, int] | None:
     """Return the indexes of a macvlan and its parent, unless that is outside this container."""
     link = read_new_link(message)
     outside = OTHER_NAMESPACE in attributes(message.payload[LINK_HEADER.size :])
-    return None if link is None or link.lower is None or outside else (link.number, link.lower)
+    if link is None or link.lower is None or outside:
+        return None
+    return link.number, link.lower

@@ -1,4 +1,9 @@
-"""What a cutover does to its host, as an interface and for Linux."""
+"""Defines the operations that a cutover performs on its host, and implements them for Linux.
+
+`procedure` uses only the interface `CutoverHost`, so that tests can replace the host. While the
+VIPs are held, this process answers ARP and neighbour discovery for them. It must therefore keep
+calling `wait`, and run anything that blocks through `meanwhile`.
+"""
 
 from __future__ import annotations
 
@@ -97,8 +102,12 @@ class LinuxHost:
     def wait(self, seconds: float) -> None:
         held = self._held
         listener = self._listener
-        socks = [*(held.responder.socks if held else ()), *([listener.sock] if listener else ())]
-        select.select([self._sock, *socks], [], [], seconds)
+        socks = [self._sock]
+        if held is not None:
+            socks += held.responder.socks
+        if listener is not None:
+            socks.append(listener.sock)
+        select.select(socks, [], [], seconds)
         if listener is not None:
             listener.read()
         if held is not None:
@@ -127,7 +136,7 @@ class LinuxHost:
             except OSError as error:
                 return f"Cannot run '{shown}': {error.strerror}."
             try:
-                if not process.wait(timeout):
+                if process.wait(timeout) == 0:
                     return None
             except subprocess.TimeoutExpired:
                 with suppress(ProcessLookupError):
@@ -156,5 +165,6 @@ class LinuxHost:
         mute(ips, links, cleanup)
 
     def permanent_ips(self) -> set[str]:
-        ips = (one.ip for one, assigned in listed().addresses.items() if assigned.until is None)
+        addresses = listed().addresses
+        ips = (address.ip for address, assigned in addresses.items() if assigned.until is None)
         return {ip for ip in ips if not ip_address(ip).is_link_local}

@@ -1,15 +1,18 @@
-"""What the running keepalived was started with."""
+"""Reads from /proc which file, options and environment the running keepalived has."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 DEFAULT_FILES = ("/etc/keepalived/keepalived.conf", "/usr/local/etc/keepalived/keepalived.conf")
-WITH_VALUE, WITH_ATTACHED_VALUE = "uSfpisrcbA", "Mgt"  # its short options
+# keepalived's short options that need a value, and those whose optional value must be attached.
+WITH_VALUE = "uSfpisrcbA"
+WITH_ATTACHED_VALUE = "Mgt"
+# The short name of each long option that matters here.
 LONG = {"use-file": "f", "config-id": "i", "vrrp": "P", "check": "C"}
 # Since 2.2, it copies its files into this one at each start and reload, each after a line "# PATH".
 COPY = "/memfd:/keepalived/consolidated_configuration"
@@ -37,7 +40,9 @@ class Keepalived(NamedTuple):
         if (loaded := self.loaded) is None:
             return []
         paths = dict.fromkeys(map(os.path.realpath, (*files, *self.read)))
-        return [one for one in paths if not os.path.exists(one) or os.stat(one).st_ctime > loaded]
+        return [
+            path for path in paths if not os.path.exists(path) or os.stat(path).st_ctime > loaded
+        ]
 
 
 def read_process(directory: Path) -> Keepalived:
@@ -49,17 +54,21 @@ def read_process(directory: Path) -> Keepalived:
     given = options(words)
     defaults = DEFAULT_FILES[::-1] if program.startswith("/usr/local/") else DEFAULT_FILES
     file = given.get("f") or next(filter(os.path.exists, defaults), defaults[0])
-    pairs = (one.partition("=") for one in _strings(directory / "environ"))
+    pairs = (variable.partition("=") for variable in _strings(directory / "environ"))
+    path = os.path.join(os.readlink(directory / "cwd"), file)
+    loaded, read = _last_load(directory)
     return Keepalived(
-        os.path.join(os.readlink(directory / "cwd"), file),
-        given.get("i"),
-        "P" not in given,
-        {name: value for name, _, value in pairs if name},
-        *_last_load(directory),
+        file=path,
+        id=given.get("i"),
+        lvs="P" not in given,  # --vrrp turns LVS off
+        environ={name: value for name, _, value in pairs if name},
+        loaded=loaded,
+        read=read,
     )
 
 
 def _last_load(directory: Path) -> tuple[float | None, tuple[str, ...]]:
+    """Return when keepalived last read its files, and their paths, from its `COPY`."""
     for descriptor in (directory / "fd").glob("*"):
         with suppress(OSError):  # it has been closed
             if os.readlink(descriptor).startswith(COPY):
@@ -71,20 +80,40 @@ def _last_load(directory: Path) -> tuple[float | None, tuple[str, ...]]:
 
 def options(words: Sequence[str]) -> dict[str, str]:
     """Return the short options of a command line, and those of `LONG` by their short name."""
-    found = {}
+    given: dict[str, str] = {}
     rest = iter(words)
     for word in rest:
         if word.startswith("--"):
-            name, equals, value = word[2:].partition("=")
-            for letter in (short for long, short in LONG.items() if name and long.startswith(name)):
-                found[letter] = value if equals or letter not in WITH_VALUE else next(rest, "")
+            given |= _long_option(word[2:], rest)
         elif word.startswith("-"):
-            for at, letter in enumerate(word[1:], 2):
-                if letter in WITH_VALUE + WITH_ATTACHED_VALUE:
-                    found[letter] = word[at:] or (next(rest, "") if letter in WITH_VALUE else "")
-                    break
-                found[letter] = ""
-    return found
+            given |= _short_options(word[1:], rest)
+    return given
+
+
+def _long_option(text: str, rest: Iterator[str]) -> dict[str, str]:
+    """Read `NAME` or `NAME=VALUE`. The name may be abbreviated, and the value come from `rest`."""
+    name, equals, value = text.partition("=")
+    given = {}
+    for long_name, letter in LONG.items():
+        if name and long_name.startswith(name):
+            value_follows = letter in WITH_VALUE and not equals
+            given[letter] = next(rest, "") if value_follows else value
+    return given
+
+
+def _short_options(letters: str, rest: Iterator[str]) -> dict[str, str]:
+    """Read a word of short options. The last one may have a value, attached or from `rest`."""
+    given = {}
+    for at, letter in enumerate(letters):
+        attached = letters[at + 1 :]
+        if letter in WITH_VALUE:
+            given[letter] = attached or next(rest, "")
+            break
+        if letter in WITH_ATTACHED_VALUE:
+            given[letter] = attached
+            break
+        given[letter] = ""
+    return given
 
 
 def _strings(file: Path) -> list[str]:

@@ -2,7 +2,11 @@
 
 Linux then forgets every connection that it has masqueraded to that address, even if the address is
 also on a different interface. It does not forget a translation that was entered through netlink, so
-each entry is replaced by an equal one beforehand.
+the cutover replaces each entry by an equal one before it stops a daemon.
+
+An *entry* is a connection in the kernel's conntrack table. It has two *tuples* of addresses and
+ports, for the original and the reply direction. In a masqueraded entry, the destination of the
+reply tuple is the VIP. Entries and their parts are handled as netlink attributes, by type.
 """
 
 from __future__ import annotations
@@ -33,10 +37,20 @@ from flip.kernel.sockets import NETLINK_NETFILTER, HostSockets
 
 ATTENTION = 0.005  # seconds between two calls of `attend`
 SPARE_ZONE = b"\xf1\x1b"  # a conntrack zone that no packet is expected to be in
-NEW, GET, DELETE = 0x100, 0x101, 0x102  # IPCTNL_MSG_CT_*
+# The message types (IPCTNL_MSG_CT_*).
+NEW = 0x100
+GET = 0x101
+DELETE = 0x102
 HEADER = 4  # bytes of nfgenmsg, which begins with the address family
 # The attributes of an entry (CTA_*), and the bits of its status (IPS_*).
-ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, HELPER, SOURCE_NAT, TIMEOUT, MARK = range(1, 9)
+ORIGINAL = 1
+REPLY = 2
+STATUS = 3
+PROTOCOL_INFO = 4
+HELPER = 5
+SOURCE_NAT = 6
+TIMEOUT = 7
+MARK = 8
 ID = 12
 MASTER = 14
 ZONE = 18
@@ -56,7 +70,10 @@ ECHO_ID = {socket.AF_INET.value: 4, socket.AF_INET6.value: 7}
 NAT_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 4}
 NAT_PORTS = 3
 LOWEST_PORT = 1
-TCP, TCP_FLAGS, LIBERAL = 1, (4, 5), 0x08  # a new entry cannot know the windows
+# The state of TCP within PROTOCOL_INFO, and the flags of its two directions.
+TCP = 1
+TCP_FLAGS = (4, 5)
+LIBERAL = 0x08  # accept any window, which a new entry cannot know
 
 
 class _NetfilterSockets(HostSockets):
@@ -92,6 +109,7 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
     rehearsed: dict[Hashable, RequestResult] = {}
 
     def pace() -> None:
+        """Call `attend` if that is due, and fail at the time limit."""
         nonlocal due
         if (now := time.monotonic()) >= deadline:
             raise AddressError(
@@ -109,15 +127,26 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
     with BlockingRequests(_NetfilterSockets()) as kernel:
         for key in kernel.listing(Request(GET, DUMP, bytes(HEADER)), read_key):
             pace()
-            for one in _current(kernel, packed, key):
-                if one.kind not in rehearsed:
-                    rehearsed[one.kind] = kernel.execute(one.rehearsal)[0]
-                if not rehearsed[one.kind].errno:
-                    _, added = kernel.execute(one.requests)
-                    if added.errno != errno.EEXIST:  # a packet may have been faster
-                        _check(added)
+            for replacement in _current(kernel, packed, key):
+                _replace(kernel, replacement, rehearsed)
     for result in rehearsed.values():
         _check(result)
+
+
+def _replace(
+    kernel: BlockingRequests, replacement: _Replacement, rehearsed: dict[Hashable, RequestResult]
+) -> None:
+    """Replace an entry, unless the kernel refuses the rehearsal for its kind.
+
+    :param rehearsed: the result of each kind's rehearsal so far; this adds to it.
+    """
+    if replacement.kind not in rehearsed:
+        rehearsed[replacement.kind] = kernel.execute(replacement.rehearsal)[0]
+    if rehearsed[replacement.kind].errno:
+        return
+    _, added = kernel.execute(replacement.requests)
+    if added.errno != errno.EEXIST:  # a packet may have been faster
+        _check(added)
 
 
 def _check(result: RequestResult) -> None:
@@ -140,63 +169,90 @@ def _is_replaceable(ips: Collection[bytes], message: Message, entry: dict[int, m
     status = int.from_bytes(entry[STATUS], "big")
     if status & (TRANSLATED_SOURCE | TRANSLATED_DESTINATION | OFFLOADED) != TRANSLATED_SOURCE:
         return False
-    ends = attributes(attributes(entry[REPLY])[ADDRESSES])
-    translated = bytes(ends[SOURCE_IP[message.payload[0]] + 1])
+    family = message.payload[0]
+    reply_addresses = attributes(attributes(entry[REPLY])[ADDRESSES])
+    translated = bytes(reply_addresses[SOURCE_IP[family] + 1])  # the destination
     return translated in ips and HELPER not in entry and MASTER not in entry
 
 
 def _key(message: Message, entry: dict[int, memoryview]) -> bytes:
+    """Return the payload that identifies an entry in a request."""
     original = attribute(ORIGINAL | NESTED, bytes(entry[ORIGINAL]))
     return bytes(message.payload[:HEADER]) + original + _copy(entry, ZONE)
 
 
 def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | None:
+    """Return the requests that replace the entry in a message, or None if it is to stay."""
     family = message.payload[0]
     entry = attributes(message.payload[HEADER:])
     if not _is_replaceable(ips, message, entry):
         return None
     original = attributes(entry[ORIGINAL])
     reply = attributes(entry[REPLY])
-    ends = attributes(reply[ADDRESSES])
+    untranslated, translation = _split_translation(family, original, reply)
+    state = attribute(SOURCE_NAT | NESTED, translation)
+    state += _copy(entry, STATUS, TIMEOUT, MARK, LABELS) + _protocol_state(entry)
+    create = partial(Request, NEW, ACK | CREATE | EXCLUSIVE)
+
+    key = _key(message, entry)
+    new_reply = attribute(REPLY | NESTED, untranslated + _copy(reply, TUPLE_ZONE))
+    requests = [Request(DELETE, ACK, key + _copy(entry, ID)), create(key + new_reply + state)]
+
+    original.pop(TUPLE_ZONE, None)
+    spare_key = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)
+    spare_key += attribute(ZONE, SPARE_ZONE)
+    spare_reply = attribute(REPLY | NESTED, untranslated)
+    rehearsal = [create(spare_key + spare_reply + state), Request(DELETE, ACK, spare_key)]
+
+    protocol = bytes(attributes(reply[PORTS])[PROTOCOL])
+    kind = (family, protocol, bytes(entry[STATUS]), *entry.keys())
+    return _Replacement(requests, kind, rehearsal)
+
+
+def _split_translation(
+    family: int, original: dict[int, memoryview], reply: dict[int, memoryview]
+) -> tuple[bytes, bytes]:
+    """Return the reply tuple as it would be without the translation, and the translation.
+
+    Linux expects a new entry in that form, and applies the translation itself.
+    """
+    addresses = attributes(reply[ADDRESSES])
     ports = attributes(reply[PORTS])
     source = SOURCE_IP[family]
-    # Linux expects the reply as it would be without the translation, and applies that itself.
-    nat = attribute(NAT_IP[family], bytes(ends[source + 1]))
-    ends[source + 1] = attributes(original[ADDRESSES])[source]
-    for here, there in ((SOURCE_PORT + 1, SOURCE_PORT), (ECHO_ID[family], ECHO_ID[family])):
-        if here in ports:
-            nat += attribute(NAT_PORTS | NESTED, attribute(LOWEST_PORT, bytes(ports[here])))
-            ports[here] = attributes(original[PORTS])[there]
-    untranslated = _nest(ADDRESSES, ends) + _nest(PORTS, ports)
-    rest = attribute(SOURCE_NAT | NESTED, nat)
-    rest += _copy(entry, STATUS, TIMEOUT, MARK, LABELS) + _protocol_state(entry)
-    key = _key(message, entry)
-    new = partial(Request, NEW, ACK | CREATE | EXCLUSIVE)
-    back = attribute(REPLY | NESTED, untranslated + _copy(reply, TUPLE_ZONE))
-    original.pop(TUPLE_ZONE, None)
-    spare = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)
-    spare += attribute(ZONE, SPARE_ZONE)
-    return _Replacement(
-        [Request(DELETE, ACK, key + _copy(entry, ID)), new(key + back + rest)],
-        (family, bytes(ports[PROTOCOL]), bytes(entry[STATUS]), *entry),
-        [new(spare + attribute(REPLY | NESTED, untranslated) + rest), Request(DELETE, ACK, spare)],
-    )
+    destination = source + 1
+    translation = attribute(NAT_IP[family], bytes(addresses[destination]))
+    addresses[destination] = attributes(original[ADDRESSES])[source]
+    # A ping has an ID instead of ports.
+    destination_port = SOURCE_PORT + 1
+    echo_id = ECHO_ID[family]
+    for in_reply, in_original in ((destination_port, SOURCE_PORT), (echo_id, echo_id)):
+        if in_reply in ports:
+            lowest_port = attribute(LOWEST_PORT, bytes(ports[in_reply]))
+            translation += attribute(NAT_PORTS | NESTED, lowest_port)
+            ports[in_reply] = attributes(original[PORTS])[in_original]
+    return _nest(ADDRESSES, addresses) + _nest(PORTS, ports), translation
 
 
 def _protocol_state(entry: dict[int, memoryview]) -> bytes:
-    found = attributes(entry[PROTOCOL_INFO]) if PROTOCOL_INFO in entry else {}
-    if TCP not in found:
-        return _nest(PROTOCOL_INFO, found, *found) if found else b""
-    tcp = attributes(found[TCP])
+    """Encode an entry's protocol state, with TCP's window checks turned off."""
+    protocols = attributes(entry[PROTOCOL_INFO]) if PROTOCOL_INFO in entry else {}
+    if TCP not in protocols:
+        return _nest(PROTOCOL_INFO, protocols, *protocols) if protocols else b""
+    tcp = attributes(protocols[TCP])
     for kind in TCP_FLAGS:
         tcp[kind] = memoryview(bytes((tcp[kind][0] | LIBERAL, 0xFF)))  # flags and mask
     return attribute(PROTOCOL_INFO | NESTED, _nest(TCP, tcp))
 
 
-def _copy(found: dict[int, memoryview], *kinds: int) -> bytes:
-    return b"".join(attribute(kind, bytes(found[kind])) for kind in kinds if kind in found)
+def _copy(values: dict[int, memoryview], *kinds: int) -> bytes:
+    """Encode those of the attributes `kinds` that are present."""
+    return b"".join(attribute(kind, bytes(values[kind])) for kind in kinds if kind in values)
 
 
-def _nest(kind: int, found: dict[int, memoryview], *nested: int) -> bytes:
-    parts = (attribute(at | NESTED * (at in nested), bytes(value)) for at, value in found.items())
+def _nest(kind: int, values: dict[int, memoryview], *nested: int) -> bytes:
+    """Encode attributes inside one of type `kind`; those of the types `nested` contain others."""
+    parts = []
+    for inner_kind, value in values.items():
+        flag = NESTED if inner_kind in nested else 0
+        parts.append(attribute(inner_kind | flag, bytes(value)))
     return attribute(kind | NESTED, b"".join(parts))

@@ -22,6 +22,7 @@ REPEAT = 0.1  # seconds between two datagrams
 SILENT = 15.0  # seconds after which a peer's command is taken to have died
 LONGEST_FAILURE = 200  # characters, to fit into one packet
 SIGNATURE = 32  # bytes
+_MOST_READS = 1000  # datagrams in one exchange, so that a flood cannot stall the command
 
 
 class CutoverState(msgspec.Struct):
@@ -29,7 +30,10 @@ class CutoverState(msgspec.Struct):
 
     :ivar plan: describes the direction, hosts and configuration, which must be equal everywhere.
     :ivar owner: whether the host has any of the VIPs.
+    :ivar run: a random ID of this run of the command.
+    :ivar sequence: rises with each datagram, so that a late one is ignored.
     :ivar step: the number of the last step that it has completed.
+    :ivar failure: why it has given up, if it has.
     :ivar heard: the run IDs of its peers.
     """
 
@@ -88,13 +92,14 @@ class CutoverPeers:
     def publish(self, step: int, failure: str | None = None) -> None:
         """Publish a completed step, or a failure, at once."""
         self.own.step = step
-        self.own.failure = self.own.failure or (failure and shorten(failure, LONGEST_FAILURE))
+        if not self.own.failure:  # the first failure is the cause
+            self.own.failure = shorten(failure, LONGEST_FAILURE) if failure else failure
         self._send()
 
     def exchange(self) -> None:
         """Read the queued datagrams, and repeat this command's state if that is due."""
         with suppress(BlockingIOError):
-            for _ in range(1000):
+            for _ in range(_MOST_READS):
                 self._receive(self.sock.recv(65536))
         if self._clock() - self._sent_at >= REPEAT:
             self._send()
@@ -116,18 +121,20 @@ class CutoverPeers:
         signature = datagram[:SIGNATURE]
         body = datagram[SIGNATURE:]
         signatures = (hmac.digest(key, body, "sha256") for key in self._keys)
-        if not any(hmac.compare_digest(signature, one) for one in signatures):
+        if not any(hmac.compare_digest(signature, expected) for expected in signatures):
             return
         try:
             state = msgspec.json.decode(body, type=CutoverState)
         except msgspec.DecodeError:
             return  # from an incompatible version
-        known = self.states.get(state.id)
-        same_run = known is not None and known.run == state.run
+        previous = self.states.get(state.id)
+        same_run = previous is not None and previous.run == state.run
         # A command may be started again only while this one is still waiting for it.
         if state.id not in self.ips or (self.own.step and not same_run):
             return
         self.own.heard[state.id] = state.run
-        outdated = known is not None and same_run and known.sequence >= state.sequence
-        if state.heard.get(self.own.id) == self.own.run and not outdated:
-            self.states[state.id], self._heard_at[state.id] = state, self._clock()
+        outdated = previous is not None and same_run and previous.sequence >= state.sequence
+        echoes_this_run = state.heard.get(self.own.id) == self.own.run
+        if echoes_this_run and not outdated:
+            self._heard_at[state.id] = self._clock()
+            self.states[state.id] = state

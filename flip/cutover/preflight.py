@@ -1,4 +1,8 @@
-"""What a cutover will move on this host, and the checks that it is safe before anything stops."""
+"""Determines what a cutover will move on this host, and checks beforehand that it is safe.
+
+`CutoverScope` knows the hosts that take part and the VIPs of this one. `checklist` calls the
+`check_*` functions and methods, which change nothing, and raise `CutoverFailed` with the remedy.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +13,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from flip.addresses.unmanaged import CUTOVER_INTERFACE
-from flip.addresses.view import listings
+from flip.addresses.view import ConfiguredVip, listings
 from flip.allocation.plan import plan
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.loading import read_document
+from flip.config.values import System
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
 from flip.consensus.revision import decode, shared
@@ -43,17 +48,13 @@ class CutoverScope:
         self.cluster = cluster
         self.me = me
         self._without = without
-        systems = [
-            system
-            for system in cluster.systems.values()
-            if system.provider == "address" or system.alive == "ip_up"
-        ]
+        systems = [system for system in cluster.systems.values() if _has_vips(system)]
         serving = {id for system in systems for id in cluster.servers_of(system.name)}
         self.hosts = [id for id in cluster.servers if id in serving and id not in without]
-        self._listings = listings(one for one in systems if me in cluster.servers_of(one.name))
-        self.vips: Mapping[str, Point] = {
-            ip: (system.name, datum) for ip, [*_, (system, datum, _)] in self._listings.items()
-        }
+        self._listings = listings(
+            system for system in systems if me in cluster.servers_of(system.name)
+        )
+        self.vips: Mapping[str, Point] = _last_points(self._listings)
         if unknown := [id for id in without if id not in cluster.servers or id == me]:
             raise CutoverFailed(f"--without {unknown[0]} does not name another server.")
         if me not in self.hosts:
@@ -148,14 +149,10 @@ class CutoverScope:
         cluster = self.cluster
         others = [id for id in cluster.servers if id not in self.hosts]
         stopped = [id for id in others if id in self._without or not self._runs_flip(id)]
-        voters = len(others) - len(stopped) + cluster.witness_counts
-        if len(self.hosts) + voters < cluster.quorum:
-            exclusive = any(one.exclusive for one in cluster.systems.values())
-            raise CutoverFailed(
-                f"flip would have {len(self.hosts) + voters} of the {cluster.quorum} votes that it"
-                f" needs for quorum. Start flip on {few(stopped)} first if that is an arbiter"
-                f"{'' if exclusive else ', or configure a witness'}."
-            )
+        # The votes from outside the cutover, such as those of running arbiters and the witness.
+        outside_votes = len(others) - len(stopped) + cluster.witness_counts
+        self._check_quorum(len(self.hosts) + outside_votes, stopped)
+        has_quorum_alone = 1 + outside_votes >= cluster.quorum
         placement = plan(cluster, stopped)
         moving = [
             (system, datum, id)
@@ -165,13 +162,24 @@ class CutoverScope:
             if id != self.me and (system, datum) in points
         ]
         for system, datum, id in moving:
-            if cluster.systems[system].failback != math.inf or 1 + voters < cluster.quorum:
+            fails_back = cluster.systems[system].failback != math.inf
+            if fails_back or not has_quorum_alone:
                 raise CutoverFailed(
                     f"{datum} is on {self.me}, but flip would move it to {id}, which resets its"
                     f" connections. Move it to {id} first, or put {self.me} first in the order of"
                     f" the system {system} on all hosts."
                 )
         return bool(moving)
+
+    def _check_quorum(self, votes: int, stopped: Sequence[str]) -> None:
+        cluster = self.cluster
+        if votes < cluster.quorum:
+            exclusive = any(system.exclusive for system in cluster.systems.values())
+            raise CutoverFailed(
+                f"flip would have {votes} of the {cluster.quorum} votes that it needs for quorum."
+                f" Start flip on {few(stopped)} first if that is an arbiter"
+                f"{'' if exclusive else ', or configure a witness'}."
+            )
 
     def _interface(self, ip: str) -> object:
         return self.cluster.config_on(self.me, *self.vips[ip]).get("interface")
@@ -181,6 +189,19 @@ class CutoverScope:
         with suppress(OSError), socket.create_connection((server.ip, server.port), CONNECT):
             return True
         return False
+
+
+def _has_vips(system: System) -> bool:
+    return system.provider == "address" or system.alive == "ip_up"
+
+
+def _last_points(by_ip: Mapping[str, Sequence[ConfiguredVip]]) -> dict[str, Point]:
+    """Return the data point of each IP; the last one if a link-local IP has several."""
+    points = {}
+    for ip, configured in by_ip.items():
+        system, datum, _ = configured[-1]
+        points[ip] = (system.name, datum)
+    return points
 
 
 def check_scripts(
@@ -226,10 +247,14 @@ def check_unedited(config: Config) -> None:
     :raises ConfigError: the state of that run is unreadable.
     """
     state = stored(str(config.path), config.state_dir, str)
-    known = [base] if (base := base_of(state)) and "cluster" in base else []
-    known += [decode(state.document).file] if state.number else []
+    earlier = []
+    base = base_of(state)
+    if base and "cluster" in base:
+        earlier.append(base)
+    if state.number:  # a revision has been committed
+        earlier.append(decode(state.document).file)
     file = shared(read_document(str(config.path)).value)
-    if known and not any(equivalent(file, one) for one in known):
+    if earlier and not any(equivalent(file, settings) for settings in earlier):
         raise CutoverFailed(
             f"{config.path} has been edited since flip last ran here, and flip would start with"
             " the earlier settings. Undo the edit, and make it after the cutover. Only to start a"

@@ -1,8 +1,9 @@
-"""The steps of a cutover on one host, in step with the other hosts, and their rollback.
+"""Carries out the steps of a cutover on one host, in step with the other hosts, or rolls them back.
 
 An *owner* is a host that has VIPs; the others are *standbys*. The old daemon stops on the standbys
-first, and the new one starts there last, so that no standby sees a reason to take over. A rollback
-is the same procedure with the daemons exchanged.
+first, and the new one starts there last, so that no standby sees a reason to take over. Each step
+is a barrier: a host publishes it, and continues when all have. Throughout, the *hold* keeps the
+VIPs working without a daemon. A rollback is the same procedure with the daemons exchanged.
 """
 
 from __future__ import annotations
@@ -26,7 +27,13 @@ from flip.log import few
 T = TypeVar("T")
 
 # The steps that the hosts complete together. Those of a rollback are higher by ROLLBACK.
-MET, HELD, STANDBYS_STOPPED, STOPPED, OWNERS_STARTED, STARTED, DONE = range(1, 8)
+MET = 1  # the commands have found each other, and agree
+HELD = 2  # the hold is in place
+STANDBYS_STOPPED = 3
+STOPPED = 4  # the old daemon has stopped on all hosts
+OWNERS_STARTED = 5
+STARTED = 6  # the new daemon serves on all hosts
+DONE = 7  # it still does after a pause
 FINISHED = 8  # a host has seen that all are DONE
 ROLLBACK = 10
 MEETING = 600.0  # seconds to wait for the command on the other hosts
@@ -56,7 +63,8 @@ def vet(
         return host.meanwhile(check, serve)
     except FlipError as error:
         refused(error)
-        peers.publish(0, error.details if isinstance(error, CutoverFailed) else str(error))
+        reason = error.details if isinstance(error, CutoverFailed) else str(error)
+        peers.publish(0, reason)  # no step is complete
         deadline = clock() + NOTICE
         while peers.ips.keys() - peers.states.keys() and clock() < deadline:
             serve(REPEAT)
@@ -111,7 +119,11 @@ class Cutover:
         self._rivals: dict[str, set[str]] = {}  # the VIPs that such hosts have taken, by address
         self._routes: set[str] = set()  # the routes and rules that flip must have too
         self._to_stop = {old}  # the daemons that may be running
-        self._offset = 0  # ROLLBACK during a rollback
+        self._rolling_back = False
+
+    @property
+    def _step_offset(self) -> int:
+        return ROLLBACK if self._rolling_back else 0
 
     def run(self) -> None:
         """Carry out the cutover; the new daemon holds this host's VIPs if this returns.
@@ -128,6 +140,7 @@ class Cutover:
             self._pause(LINGERING)
 
     def _switch(self, cleanup: ExitStack) -> None:
+        """Hold the VIPs and replace the daemon; roll back if anything fails."""
         try:
             self._hold(cleanup)
             self._replace(self._old, self._new)
@@ -135,12 +148,12 @@ class Cutover:
             self._roll_back(error.details if isinstance(error, FlipError) else repr(error))
             if not isinstance(error, FlipError):
                 raise
-            lost = self._lost()
-            unknown = (
+            lost = self._lost_peers()
+            exception = (
                 f", except perhaps on {few(lost)}: check which daemon runs there" if lost else ""
             )
             raise CutoverFailed(
-                f"{error.details} {self._old.name} is in charge{unknown}."
+                f"{error.details} {self._old.name} is in charge{exception}."
             ) from error
         self._peers.publish(FINISHED)
 
@@ -183,6 +196,7 @@ class Cutover:
             self._pause(REPEAT)
 
     def _compare(self) -> None:
+        """Check that all commands have the same plan, and that there are VIPs to take over."""
         peers = self._peers
         for id, state in peers.states.items():
             if state.plan != peers.own.plan:
@@ -198,6 +212,7 @@ class Cutover:
             )
 
     def _hold(self, cleanup: ExitStack) -> None:
+        """Make the VIPs, their routes and their services outlast the daemons, until `cleanup`."""
         if not isinstance(self._old, FlipDaemon):
             self._host.overhear(self._advertisers, cleanup)
             self._routes = self._attended(self._host.keepalived_routes)
@@ -205,10 +220,11 @@ class Cutover:
             self._attended(partial(daemon.spare_services, self._points, cleanup))
         self._attended(partial(self._host.hold, self._addresses, cleanup))
         if self._addresses:
-            self._say(f"Keeping {few([one.ip for one in self._addresses])} up.")
+            self._say(f"Keeping {few([address.ip for address in self._addresses])} up.")
         self._complete(HELD)
 
     def _replace(self, old: ManagedDaemon, new: ManagedDaemon) -> None:
+        """Stop `old` and start `new`, in the order that this host's role requires."""
         owner = bool(self._addresses)
         if not owner:
             self._stop(old)
@@ -222,7 +238,8 @@ class Cutover:
         finally:
             self._attended(muted.close)  # before the barrier, so that the owners start together
         self._complete(STOPPED)
-        if not self._offset:
+        if not self._rolling_back:
+            # Discard the advertisements so far. Any later one is from a host outside the cutover.
             self._poll(0)
             self._advertisers.take()
             self._vrrp_stopped = True
@@ -230,20 +247,20 @@ class Cutover:
             self._host.announce()  # in case another owner could not be muted
         if owner:
             self._start(new)
-            self._await(lambda: None if self._needs_standbys(new) else self._awaited(new))
+            self._wait_until(partial(self._why_standbys_wait, new))
         self._complete(OWNERS_STARTED)
         if not owner:
             self._start(new)
-        self._await(lambda: self._awaited(new))
+        self._wait_until(lambda: self._why_not_serving(new))
         self._complete(STARTED)
         self._settle()
-        self._await(lambda: self._awaited(new))
+        self._wait_until(lambda: self._why_not_serving(new))
         self._check_routes()
         self._complete(DONE)
 
     def _check_routes(self) -> None:
         """Fail if a route or rule would vanish with its copy."""
-        if self._offset or not self._routes:
+        if self._rolling_back or not self._routes:
             return
         if lost := self._routes - self._attended(self._host.lasting_routes):
             raise CutoverFailed(
@@ -254,7 +271,7 @@ class Cutover:
     def _settle(self) -> None:
         """Give a late handover, or a keepalived on an omitted host, the time to show."""
         now = self._clock()
-        takeover = now if self._offset else min(self._advertisers.due, now + self._timeout)
+        takeover = now if self._rolling_back else min(self._advertisers.due, now + self._timeout)
         while self._clock() < max(now + SETTLING, takeover):
             self._check_aborted()
             self._poll(REPEAT)
@@ -268,7 +285,7 @@ class Cutover:
             self._say(f"{error.details} The other hosts' VIPs may be interrupted briefly.")
 
     def _roll_back(self, reason: str) -> None:
-        self._offset = ROLLBACK
+        self._rolling_back = True
         if self._vrrp_stopped:
             self._rivals |= self._advertisers.take()
         self._peers.publish(ROLLBACK, reason)
@@ -284,6 +301,7 @@ class Cutover:
             self._peers.publish(ROLLBACK + DONE)
 
     def _stop(self, daemon: ManagedDaemon) -> None:
+        """Stop a daemon and remove the VIPs that it leaves; fail if other addresses vanish."""
         if daemon not in self._to_stop:
             return
         self._say(f"Stopping {daemon.name}.")
@@ -294,11 +312,11 @@ class Cutover:
         if failure is not None and daemon.is_running():
             raise CutoverFailed(failure)
         running = f"{daemon.name} still runs after '{shlex.join(daemon.stop)}'"
-        self._await(lambda: running if daemon.is_running() else None, abortable=False)
+        self._wait_until(lambda: running if daemon.is_running() else None, abortable=False)
         self._to_stop.discard(daemon)
         self._host.remove(self._scope.present())
         lost = before - self._host.permanent_ips() - self._scope.vips.keys()
-        if lost and not self._offset and not isinstance(daemon, FlipDaemon):
+        if lost and not self._rolling_back and not isinstance(daemon, FlipDaemon):
             raise CutoverFailed(
                 f"{daemon.name} also served {few(sorted(lost))}, which flip's configuration lacks."
             )
@@ -312,7 +330,9 @@ class Cutover:
             self._check_aborted()
 
         try:
-            self._host.keep_masqueraded([one.ip for one in self._addresses], attend, self._timeout)
+            self._host.keep_masqueraded(
+                [address.ip for address in self._addresses], attend, self._timeout
+            )
         except AddressError as error:
             self._say(f"{error.details} Masqueraded connections, if there are any, may break.")
 
@@ -324,26 +344,40 @@ class Cutover:
         if (failure := self._run(daemon.start)) is not None:
             raise CutoverFailed(failure)
         absent = f"{daemon.name} does not run after '{shlex.join(daemon.start)}'"
-        self._await(lambda: None if daemon.is_running() else absent)
+        self._wait_until(lambda: None if daemon.is_running() else absent)
 
-    def _needs_standbys(self, daemon: ManagedDaemon) -> bool:
-        return not self._first and daemon.needs_peers(self._points)
+    def _why_standbys_wait(self, daemon: ManagedDaemon) -> str | None:
+        """Return why the standbys must not start their daemon yet, or None if they may."""
+        needs_standbys = not self._first and daemon.needs_peers(self._points)
+        return None if needs_standbys else self._why_not_serving(daemon)
 
-    def _awaited(self, daemon: ManagedDaemon) -> str | None:
+    def _why_not_serving(self, daemon: ManagedDaemon) -> str | None:
         """Return why a daemon does not serve this host's VIPs yet, or None if it does."""
         if not daemon.is_running():
             raise CutoverFailed(f"{daemon.name} has exited. Check its log.")
         present = self._scope.present()
-        missing = {one.ip for one in self._addresses} - {one.ip for one in present}
+        missing = {vip.ip for vip in self._addresses} - {vip.ip for vip in present}
         missing |= {datum for _, datum in self._points - self._scope.points(present)}
-        # With nopreempt, they stay where an omitted keepalived has taken them.
-        vips = self._scope.vips
-        taken = {vips[ip][0] for ips in self._rivals.values() for ip in ips}
-        missing -= {
-            name for ip, point in vips.items() if point[0] in taken for name in (ip, point[1])
-        }
+        missing -= self._taken_by_rivals()
         absent = f"{daemon.name} has not added {few(sorted(missing))}" if missing else None
         return daemon.awaited(self._points) or absent
+
+    def _taken_by_rivals(self) -> set[str]:
+        """Return the IPs and data points of the systems that an omitted keepalived has taken.
+
+        With nopreempt they stay there, so a rollback must not wait for them.
+        """
+        vips = self._scope.vips
+        systems = set()
+        for ips in self._rivals.values():
+            for ip in ips:
+                system, _ = vips[ip]
+                systems.add(system)
+        taken = set()
+        for ip, (system, datum) in vips.items():
+            if system in systems:
+                taken |= {ip, datum}
+        return taken
 
     def _run(self, command: Sequence[str]) -> str | None:
         """Run a command to its end, even if interrupted; return a message if it fails."""
@@ -353,10 +387,10 @@ class Cutover:
         """Call a function that may block, and serve the peers and the neighbours meanwhile."""
         return self._host.meanwhile(work, self._poll)
 
-    def _await(self, awaited: Callable[[], str | None], *, abortable: bool = True) -> None:
-        """Wait until `awaited` returns None; at the timeout, fail with what it returns."""
+    def _wait_until(self, why_waiting: Callable[[], str | None], *, abortable: bool = True) -> None:
+        """Wait until `why_waiting` returns None; at the timeout, fail with what it returns."""
         deadline = self._clock() + self._timeout
-        while (reason := self._attended(awaited)) is not None:
+        while (reason := self._attended(why_waiting)) is not None:
             if abortable:
                 self._check_aborted()
             if self._clock() >= deadline:
@@ -367,47 +401,54 @@ class Cutover:
         """Publish a step, and wait until the other hosts have completed it too."""
         self._check_aborted()
         peers = self._peers
-        step = step + self._offset
+        step = step + self._step_offset
         peers.publish(step)
         while True:
             self._check_aborted()
             behind = {id for id, state in peers.states.items() if state.step < step}
-            if not self._offset and any(one.step == FINISHED for one in peers.states.values()):
+            if not self._rolling_back and self._peer_has_finished():
                 return  # that host has heard the last step of a command that has died since
-            if not behind.difference(peers.silent() if self._offset else ()):
+            if self._rolling_back:  # it continues without the commands that have died
+                behind.difference_update(peers.silent())
+            if not behind:
                 return
             self._poll(REPEAT)
+
+    def _peer_has_finished(self) -> bool:
+        return any(state.step == FINISHED for state in self._peers.states.values())
 
     def _check_aborted(self) -> None:
         """Fail if this or another command has given up. Nothing aborts a rollback."""
         peers = self._peers
-        if self._offset:
+        if self._rolling_back:
             return
         if self.interrupted and peers.own.step < DONE:  # afterwards, a peer may have finished
             raise CutoverFailed("The command was interrupted.")
         if self._vrrp_stopped and peers.own.step < DONE:
             self._rivals |= self._advertisers.take()
-        for source, ips in self._rivals.items():
+        if self._rivals:
+            source, ips = next(iter(self._rivals.items()))
             raise CutoverFailed(
                 f"keepalived or another VRRP router still runs on {source}, and has taken over"
                 f" {few(sorted(ips))}. Stop it there, or include that host in the cutover."
             )
-        if any(state.step == FINISHED for state in peers.states.values()):
+        if self._peer_has_finished():
             return
         self._check_peers()
-        if lost := self._lost():
+        if lost := self._lost_peers():
             raise CutoverFailed(f"The command on {few(lost)} has stopped answering.")
 
     def _check_peers(self) -> None:
+        """Fail with the first failure that a peer has published."""
         for id, state in self._peers.states.items():
             if state.failure is not None:
-                relayed = any(state.failure.startswith(f"On {one}: ") for one in self._peers.ips)
+                relayed = any(state.failure.startswith(f"On {peer}: ") for peer in self._peers.ips)
                 raise CutoverFailed(state.failure if relayed else f"On {id}: {state.failure}")
 
-    def _lost(self) -> list[str]:
+    def _lost_peers(self) -> list[str]:
         """Return the peers whose command has ended before its last step."""
         peers = self._peers
-        return [id for id in peers.silent() if peers.states[id].step < DONE + self._offset]
+        return [id for id in peers.silent() if peers.states[id].step < DONE + self._step_offset]
 
     def _pause(self, seconds: float) -> None:
         deadline = self._clock() + seconds

@@ -17,8 +17,8 @@ from flip.kernel.arp_ndp.probe import ADVERTISEMENT, ARP, LINK_LOCAL_HOPS, READ,
 from flip.kernel.sockets import HostSockets, listen_to_arp
 
 SOL_PACKET = 263
-ADD_MEMBERSHIP = 1
-UNICAST = 3
+ADD_MEMBERSHIP = 1  # PACKET_ADD_MEMBERSHIP
+UNICAST = 3  # PACKET_MR_UNICAST
 MEMBERSHIP = struct.Struct("=iHH8s")  # packet_mreq: interface, type, length, MAC address
 PLACE = struct.Struct("=16sI")  # in6_pktinfo and ipv6_mreq: an address and an interface index
 
@@ -34,8 +34,9 @@ class NeighbourResponder:
 
     def __init__(self, macs: Mapping[tuple[str, bytes], bytes], cleanup: ExitStack) -> None:
         self._macs = macs
-        self._names = {socket.if_nametoindex(name): name for name in {name for name, _ in macs}}
-        numbers = {name: number for number, name in self._names.items()}
+        interfaces = {name for name, _ in macs}
+        numbers = {name: socket.if_nametoindex(name) for name in interfaces}
+        self._names = {number: name for name, number in numbers.items()}
         self._arp = cleanup.enter_context(HostSockets().arp())
         listen_to_arp(self._arp, True)
         self.socks = [self._arp]
@@ -43,6 +44,7 @@ class NeighbourResponder:
         for name, mac in {(name, mac) for (name, _), mac in macs.items()}:
             membership = MEMBERSHIP.pack(numbers[name], UNICAST, len(mac), mac)
             self._arp.setsockopt(SOL_PACKET, ADD_MEMBERSHIP, membership)
+        # The multicast groups to which the solicitations for the IPv6 addresses are sent.
         groups = {
             PLACE.pack(frames.SOLICITED_NODE + ip[-3:], numbers[name])
             for name, ip in macs
@@ -62,7 +64,10 @@ class NeighbourResponder:
         for sock in self.socks:
             with suppress(OSError):  # nothing is queued, or a reply is lost and asked for again
                 for _ in range(READ):
-                    self._answer_arp() if sock is self._arp else self._answer_solicitation(sock)
+                    if sock is self._arp:
+                        self._answer_arp()
+                    else:
+                        self._answer_solicitation(sock)
 
     def announce(self) -> None:
         """Announce every address once."""
@@ -80,7 +85,8 @@ class NeighbourResponder:
             return
         *_, operation, asker, asker_ip, _, ip = ARP.unpack_from(frame)
         mac = self._macs.get((name, ip))
-        if mac is not None and operation == frames.REQUEST and asker_ip != ip:
+        is_question = operation == frames.REQUEST and asker_ip != ip  # not an announcement
+        if mac is not None and is_question:
             self._arp.sendto(frames.arp(frames.REPLY, mac, ip, asker, asker_ip, asker), (name, 0))
 
     def _answer_solicitation(self, sock: socket.socket) -> None:
@@ -88,7 +94,8 @@ class NeighbourResponder:
         if len(message) < ADVERTISEMENT.size or not ancillary or asker == "::":
             return
         kind, _, _, _, ip = ADVERTISEMENT.unpack_from(message)  # a solicitation has the same layout
-        number = PLACE.unpack(ancillary[0][2])[1]
+        _, _, packet_info = ancillary[0]
+        _, number = PLACE.unpack(packet_info)
         name = self._names.get(number, "")
         mac = self._macs.get((name, ip))
         if mac is not None and kind == frames.NEIGHBOUR_SOLICITATION:

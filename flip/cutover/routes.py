@@ -1,7 +1,8 @@
-"""Temporary copies of the routes and rules that disappear when a daemon stops.
+"""Makes temporary copies of the routes and rules that disappear when a daemon stops.
 
-A copy has a protocol number of its own, so neither daemon deletes it. The copy of a route also has
-a slightly higher metric, so it neither blocks nor overrides the route that the next daemon adds.
+`hold` adds the copies before the old daemon stops, and removes them at the end of the cutover. A
+copy has a protocol number of its own, so neither daemon deletes it. The copy of a route also has a
+slightly higher metric, so it neither blocks nor overrides the route that the next daemon adds.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import errno
 import socket
 from collections.abc import Collection, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
+from typing import NamedTuple
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
@@ -52,7 +54,26 @@ RULE_SOURCE = 2  # FRA_SRC
 MAIN = 254  # RT_TABLE_MAIN
 CACHE_INFO = 12  # an attribute that only the kernel sets
 
-_Entry = tuple[tuple[int, ...], dict[int, bytes]]  # the header fields and attributes
+
+class _Header(NamedTuple):
+    """The fields of `ROUTE_HEADER`. A rule has the same layout, but no protocol or scope there."""
+
+    family: int
+    destination_prefix: int
+    source_prefix: int
+    tos: int
+    table: int
+    protocol: int
+    scope: int
+    type: int
+    flags: int
+
+
+class _Entry(NamedTuple):
+    """A route or rule, with its netlink attributes by type."""
+
+    header: _Header
+    attributes: dict[int, bytes]
 
 
 def add_copies(
@@ -63,20 +84,11 @@ def add_copies(
     :param parents: the index of each macvlan's parent, which outlasts the macvlan.
     :raises AddressError: the kernel refuses a copy.
     """
-    subnets = {ip_interface((one.ip, one.prefix)).network for one in addresses}
-    prefixes = {
-        (one.network_address.packed, one.prefixlen) for one in subnets if one.num_addresses > 1
-    }
-    routes = [
-        (header, found)
-        for header, found in _routes(kernel, KERNEL)
-        if (found.get(DESTINATION), header[1]) in prefixes
-    ]
+    routes = _subnet_routes(kernel, addresses)
     routes += [route for protocol in DAEMONS for route in _routes(kernel, protocol)]
-    requests = [Request(NEW_ROUTE, ACK | CREATE, _copy(*route, parents)) for route in routes]
+    requests = [Request(NEW_ROUTE, ACK | CREATE, _route_copy(route, parents)) for route in routes]
     requests += [
-        Request(NEW_RULE, ACK | CREATE, _payload(header, found | {ORIGIN: bytes((COPY,))}))
-        for header, found in _rules(kernel, DAEMONS)
+        Request(NEW_RULE, ACK | CREATE, _rule_copy(rule)) for rule in _rules(kernel, DAEMONS)
     ]
     for request in requests:
         (result,) = kernel.execute([request])
@@ -108,38 +120,70 @@ def lasting_routes() -> set[str]:
     :raises AddressError: netlink fails.
     """
     with BlockingRequests(HostSockets()) as kernel:
-        routes = [route for route in _dump(kernel, GET_ROUTE, 0) if route[0][5] != COPY]
+        routes = [route for route in _dump(kernel, GET_ROUTE, 0) if route.header.protocol != COPY]
         return _described(routes, _rules(kernel, {*range(256)} - {COPY}))
 
 
+def _subnet_routes(kernel: BlockingRequests, addresses: Collection[Address]) -> list[_Entry]:
+    """Return the routes that the kernel has added for the subnets of these addresses."""
+    subnets = {ip_interface((address.ip, address.prefix)).network for address in addresses}
+    prefixes = {
+        (subnet.network_address.packed, subnet.prefixlen)
+        for subnet in subnets
+        if subnet.num_addresses > 1
+    }
+    return [
+        route
+        for route in _routes(kernel, KERNEL)
+        if (route.attributes.get(DESTINATION), route.header.destination_prefix) in prefixes
+    ]
+
+
 def _described(routes: list[_Entry], rules: list[_Entry]) -> set[str]:
-    described = set()
-    for kind, entries in (("route", routes), ("rule", rules)):
-        for (family, to, origin, _, table, *_), found in entries:
-            words = [f"the IPv{4 if family == socket.AF_INET else 6} {kind}"]
-            for word, key, prefix in (("from", RULE_SOURCE, origin), ("to", DESTINATION, to)):
-                words += [f"{word} {ip_address(found[key])}/{prefix}"] if key in found else []
-            words += ["to default"] if kind == "route" and DESTINATION not in found else []
-            (number,) = NUMBER.unpack(found[TABLE]) if TABLE in found else (table,)
-            words += [f"of table {number}"] if number not in (0, MAIN) else []
-            described.add(" ".join(words))
-    return described
+    described = {_description("route", route) for route in routes}
+    return described | {_description("rule", rule) for rule in rules}
 
 
-def _copy(header: tuple[int, ...], found: dict[int, bytes], parents: Mapping[int, int]) -> bytes:
-    (metric,) = NUMBER.unpack(found.get(METRIC, bytes(4)))
+def _description(kind: str, entry: _Entry) -> str:
+    """Return a phrase such as "the IPv4 route to 192.0.2.0/24 of table 7"."""
+    header, attributes = entry
+    words = [f"the IPv{4 if header.family == socket.AF_INET else 6} {kind}"]
+    if RULE_SOURCE in attributes:
+        words.append(f"from {ip_address(attributes[RULE_SOURCE])}/{header.source_prefix}")
+    if DESTINATION in attributes:
+        words.append(f"to {ip_address(attributes[DESTINATION])}/{header.destination_prefix}")
+    elif kind == "route":
+        words.append("to default")
+    table = header.table
+    if TABLE in attributes:  # the header has room only for numbers up to 255
+        (table,) = NUMBER.unpack(attributes[TABLE])
+    if table not in (0, MAIN):
+        words.append(f"of table {table}")
+    return " ".join(words)
+
+
+def _route_copy(route: _Entry, parents: Mapping[int, int]) -> bytes:
+    """Return the payload that adds the copy of a route, on the parent if it uses a macvlan."""
+    header, attributes = route
+    (metric,) = NUMBER.unpack(attributes.get(METRIC, bytes(4)))
     changed = {METRIC: NUMBER.pack(min(metric + BEHIND, 0xFFFFFFFF))}
-    if INTERFACE in found:
-        (number,) = NUMBER.unpack(found[INTERFACE])
+    if INTERFACE in attributes:
+        (number,) = NUMBER.unpack(attributes[INTERFACE])
         changed[INTERFACE] = NUMBER.pack(parents.get(number, number))
-    return _payload((*header[:5], COPY, *header[6:]), found | changed)
+    return _payload(header._replace(protocol=COPY), attributes | changed)
+
+
+def _rule_copy(rule: _Entry) -> bytes:
+    return _payload(rule.header, rule.attributes | {ORIGIN: bytes((COPY,))})
 
 
 def _routes(kernel: BlockingRequests, protocol: int) -> Iterator[_Entry]:
-    for header, found in _dump(kernel, GET_ROUTE, protocol):
-        if header[5] == protocol:
-            found.pop(CACHE_INFO, None)
-            yield (*header[:-1], header[-1] & ON_LINK), found  # other flags are the kernel's state
+    """Yield the routes of a protocol, without what only the kernel may set."""
+    for header, attributes in _dump(kernel, GET_ROUTE, protocol):
+        if header.protocol == protocol:
+            attributes.pop(CACHE_INFO, None)
+            # The other flags are the kernel's state.
+            yield _Entry(header._replace(flags=header.flags & ON_LINK), attributes)
 
 
 def _rules(kernel: BlockingRequests, protocols: Collection[int]) -> list[_Entry]:
@@ -149,7 +193,8 @@ def _rules(kernel: BlockingRequests, protocols: Collection[int]) -> list[_Entry]
         if error.errno != errno.EOPNOTSUPP:  # no policy routing
             raise
         return []
-    return [rule for rule in rules if rule[1].get(ORIGIN, b"\0")[0] in protocols]
+    # The attribute ORIGIN has a rule's protocol number, in one byte.
+    return [rule for rule in rules if rule.attributes.get(ORIGIN, b"\0")[0] in protocols]
 
 
 def _dump(kernel: BlockingRequests, kind: int, protocol: int) -> list[_Entry]:
@@ -157,11 +202,11 @@ def _dump(kernel: BlockingRequests, kind: int, protocol: int) -> list[_Entry]:
 
 
 def _read(message: Message) -> _Entry | None:
-    header = unpack(ROUTE_HEADER, message.payload)
-    found = route_attributes(message)
-    entry = header, {kind: bytes(value) for kind, value in found.items()}
-    return entry if header[0] in FAMILIES else None
+    header = _Header(*unpack(ROUTE_HEADER, message.payload))
+    attributes = {kind: bytes(value) for kind, value in route_attributes(message).items()}
+    return _Entry(header, attributes) if header.family in FAMILIES else None
 
 
-def _payload(header: tuple[int, ...], found: Mapping[int, bytes]) -> bytes:
-    return ROUTE_HEADER.pack(*header) + b"".join(attribute(*one) for one in found.items())
+def _payload(header: _Header, attributes: Mapping[int, bytes]) -> bytes:
+    encoded = (attribute(kind, value) for kind, value in attributes.items())
+    return ROUTE_HEADER.pack(*header) + b"".join(encoded)

@@ -1,4 +1,10 @@
-"""Checks that flip's service can do on this host what keepalived's scripts did."""
+"""Checks that flip's service can do on this host what keepalived's scripts did.
+
+`checklist` uses this before a cutover to flip. No script may rely on keepalived, no check may fail
+under flip if it passes under keepalived, and no notify script may lose its privileges. The operator
+may have edited the imported configuration, so programs are paired with keepalived's scripts by
+their command, and failing that by their name.
+"""
 
 from __future__ import annotations
 
@@ -48,31 +54,39 @@ class ScriptComparison:
         :raises CutoverFailed: one is.
         """
         for check in self._checks():
-            for obstacle in lost_failovers(self._argv(check.program)):
-                raise CutoverFailed(f"The {check.title} depends on keepalived: {obstacle.message}")
+            if obstacles := lost_failovers(self._argv(check.program)):
+                message = obstacles[0].message
+                raise CutoverFailed(f"The {check.title} depends on keepalived: {message}")
         for argv in self._notify_commands():
-            for obstacle in unwanted_starts(argv):
-                raise CutoverFailed(obstacle.message)
+            if obstacles := unwanted_starts(argv):
+                raise CutoverFailed(obstacles[0].message)
 
     def doubts(self) -> list[str]:
         """Describe the other places at which a script involves keepalived, also under flip."""
-        scripts = [(self._argv(one.program), False) for one in self._checks()]
-        scripts += [(argv, True) for argv in self._notify_commands()]
-        return [*dict.fromkeys(it for one in scripts for it in _doubts(*one))]
+        doubts: list[str] = []
+        for check in self._checks():
+            doubts += _doubts(self._argv(check.program), notifies=False)
+        for argv in self._notify_commands():
+            doubts += _doubts(argv, notifies=True)
+        return [*dict.fromkeys(doubts)]
 
     def _checks(self) -> list[Check]:
-        return [one for system in self._systems for one in system.checks if one.kind == "run"]
+        return [check for system in self._systems for check in system.checks if check.kind == "run"]
 
     def _notify_commands(self) -> list[tuple[str, ...]]:
-        programs = (self._programs(system).values() for system in self._systems)
-        return [self._argv(program) for own in programs for _, program in own]
+        return [
+            self._argv(program)
+            for system in self._systems
+            for _, program in self._programs(system).values()
+        ]
 
     def _programs(self, system: System) -> dict[str, tuple[str, Program]]:
         """Return the notify scripts and state hooks by hook key, with keepalived's keyword."""
         imported = programs_of(system, self._config.id)
         programs = {key: (str(path[-1]), program) for key, path, program in imported}
         for key, hook in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
-            programs |= {key: ("", hook)} if hook else {}
+            if hook:
+                programs[key] = ("", hook)
         return programs
 
     def check_health(
@@ -84,21 +98,21 @@ class ScriptComparison:
         :raises CutoverFailed: it cannot, or it does.
         """
         if service.problems:
-            problems = "; ".join(str(one).removesuffix(".") for one in service.problems)
+            problems = "; ".join(str(problem).removesuffix(".") for problem in service.problems)
             raise CutoverFailed(f"flip could not start as {service.user}: {problems}.")
         refusals = []
         as_root = cache(as_root)
         for failure in service.failures:
             checks = self._config.systems[failure.system].checks
-            check = next(one for one in checks if one.name == failure.name)
+            check = next(check for check in checks if check.name == failure.name)
             fails = f"The {check.title} of {failure.system} fails in flip's service"
             fails += f" ({failure.reason.removesuffix('.')})"
-            work = f"it work for {check.user or service.user} in the service's sandbox"
+            user = check.user or service.user
             if scripts := self._counterparts(check):
-                if all(self._passes(one, check.timeout) for one in scripts):
+                if all(self._passes(script, check.timeout) for script in scripts):
                     refusals.append(
                         f"{fails}, but passes for keepalived as {scripts[0].user}. {SCRIPT_USERS},"
-                        f" or make {work}."
+                        f" or make it work for {user} in the service's sandbox."
                     )
                 else:
                     say(f"{fails}, as it does for keepalived.")
@@ -108,7 +122,10 @@ class ScriptComparison:
                     " name it after its vrrp_script, or add it after the cutover."
                 )
             elif not _is_among(failure, as_root()):
-                refusals.append(f"{fails}, but passes as root. Make {work}.")
+                refusals.append(
+                    f"{fails}, but passes as root. Make it work for {user} in the service's"
+                    " sandbox."
+                )
             else:
                 say(f"{fails}, as it does for root.")
         if refusals:
@@ -122,10 +139,10 @@ class ScriptComparison:
         losses: dict[str, None] = {}
         for system in self._systems:
             users = script_users(system, self._config.id)
-            for key, name, before in self._notified(system):
-                now = users.get(key, user).partition(":")[0]
-                if now != "root" and before not in (now, UNPRIVILEGED):
-                    losses[f"{name} (as {now} instead of {before})"] = None
+            for key, name, old_user in self._notified(system):
+                new_user = users.get(key, user).partition(":")[0]
+                if new_user != "root" and old_user not in (new_user, UNPRIVILEGED):
+                    losses[f"{name} (as {new_user} instead of {old_user})"] = None
         if losses:
             raise CutoverFailed(
                 f"Notify scripts would lose their privileges: {few(list(losses))}. {SCRIPT_USERS}"
@@ -134,26 +151,31 @@ class ScriptComparison:
 
     def _notified(self, system: System) -> Iterator[tuple[str, str, str]]:
         """Yield the hook key, the name and the former user of the programs that keepalived runs."""
-        scripts = [one for one in self._scripts if one.check is None]
+        keepalived_is_unreadable = self._installed is None and self._environ is not None
         for key, (keyword, program) in self._programs(system).items():
             argv = self._argv(program)
-            if keyword and self._installed is None and self._environ is not None:
+            if keyword and keepalived_is_unreadable:
                 yield key, argv[0], "root"  # keepalived's default
-            for one in (
-                [one for one in scripts if self._argv(one.argv) == argv]
-                or [one for one in scripts if self._argv(one.argv)[0] == argv[0]]
-                or [one for one in scripts if one.keyword == keyword]  # it was wrapped or moved
-            ):
-                yield key, one.argv[0], one.user
+            for script in self._notify_counterparts(argv, keyword):
+                yield key, script.argv[0], script.user
+
+    def _notify_counterparts(self, argv: tuple[str, ...], keyword: str) -> list[Script]:
+        """Return keepalived's notify scripts with the same command, program or keyword."""
+        scripts = [script for script in self._scripts if script.check is None]
+        return (
+            [script for script in scripts if self._argv(script.argv) == argv]
+            or [script for script in scripts if self._argv(script.argv)[0] == argv[0]]
+            or [script for script in scripts if script.keyword == keyword]  # wrapped or moved
+        )
 
     def _counterparts(self, check: Check) -> list[Script]:
         """Return keepalived's scripts with the command of a check, or else with its name."""
-        scripts = [one for one in self._scripts if one.check is not None]
+        scripts = [script for script in self._scripts if script.check is not None]
         argv = self._argv(check.program) if check.kind == "run" else None
         return (
-            [one for one in scripts if self._argv(one.argv) == argv]
-            or [one for one in scripts if one.check == check.name]
-            or [one for one in scripts if one.check == _unnumbered(check.name)]
+            [script for script in scripts if self._argv(script.argv) == argv]
+            or [script for script in scripts if script.check == check.name]
+            or [script for script in scripts if script.check == _unnumbered(check.name)]
         )
 
     def _may_be_watched(self, check: Check) -> bool:
@@ -191,9 +213,13 @@ class ScriptComparison:
 def _doubts(argv: tuple[str, ...], notifies: bool) -> Iterator[str]:
     """Yield the statements that name keepalived, unless `check_failovers` decides on them."""
     found = effects(argv)
-    verbs = {(one.source, one.at): one.verb for one in mentions(found)}
-    unjudged = (one for one in found.active if may_concern(one[0].commands[one[1]]))
-    for (source, at), verb in (dict.fromkeys(unjudged, "may control") | verbs).items():
+    verbs = {
+        (source, at): "may control"
+        for source, at in found.active
+        if may_concern(source.commands[at])
+    }
+    verbs |= {(mention.source, mention.at): mention.verb for mention in mentions(found)}
+    for (source, at), verb in verbs.items():
         undecided = verb in ("tests", "may control") or (notifies and verb == "stops")
         if undecided and guard_status(source.statements, at) is None:
             yield f"{source.location(source.statements[at]) or argv[0]} {verb} it"
@@ -206,4 +232,7 @@ def _unnumbered(name: str) -> str:
 
 
 def _is_among(failure: FailedCheck, rehearsal: Rehearsal) -> bool:
-    return any(one[:2] == failure[:2] for one in rehearsal.failures)
+    return any(
+        failed.system == failure.system and failed.name == failure.name
+        for failed in rehearsal.failures
+    )

@@ -1,7 +1,8 @@
-"""What systemd does together with the daemon that flip replaces.
+"""Checks and works around what systemd does when the daemon that flip replaces is stopped.
 
-It kills the jobs that the daemon's scripts have started, and it follows the dependencies between
-the daemon's unit and other services. Neither is visible in the daemon's configuration.
+systemd kills the *jobs*, the processes that the daemon's scripts have left running, and it follows
+the dependencies between the daemon's unit and other services. Neither is visible in the daemon's
+configuration. `processes` are always the daemon's directories in /proc.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ PROPERTIES = ",".join(("MainPID", "KillMode", *INCOMING, *STOPPED_BY, *STARTS))
 ATTEMPTS = 5  # to move jobs that fork or exit meanwhile
 GLANCE = 0.2  # seconds between two looks at a running script
 STARTED = 19  # the position of the start time in /proc/PID/stat, after the name
+_PARENT = 1  # the position of the parent's process ID there
 
 
 def unit_of(processes: Iterable[Path]) -> Unit | None:
@@ -43,7 +45,9 @@ def unit_of(processes: Iterable[Path]) -> Unit | None:
 
     :raises SystemdUnavailable: systemd does not answer.
     """
-    groups = {one.name: _control_group(one) for one in processes} if os.path.isdir(BOOTED) else {}
+    groups = {}
+    if os.path.isdir(BOOTED):
+        groups = {process.name: _control_group(process) for process in processes}
     names = {os.path.basename(group) for group in groups.values() if group}
     units = Systemd().show(sorted(names), PROPERTIES).values()
     return next((unit for unit in units if unit["MainPID"] in groups), None)
@@ -62,14 +66,14 @@ def check_dependencies(old: Unit, new: str, managed: Collection[str]) -> None:
                 f"{few(names)} has {setting}={old.name}, so it would stop with that unit or start"
                 " it again. Remove the dependency, and run 'systemctl daemon-reload'."
             )
-    own = Systemd().show([new], PROPERTIES)[new]
+    new_unit = Systemd().show([new], PROPERTIES)[new]
     lost = [
         (setting, name)
         for setting in (*STOPPED_BY, *STARTS)
         for name in _services(old, setting)
-        if name not in own.names(setting) and name not in managed
+        if name not in new_unit.names(setting) and name not in managed
     ]
-    others = Systemd().show((name for _, name in lost), "ActiveState,UnitFileState")
+    states = Systemd().show((name for _, name in lost), "ActiveState,UnitFileState")
     for setting, name in lost:
         remedy = f"Add that line under [Unit] with 'systemctl edit {new}', or"
         if setting in STOPPED_BY:
@@ -77,7 +81,7 @@ def check_dependencies(old: Unit, new: str, managed: Collection[str]) -> None:
                 f"{old.name} has {setting}={name}, so stopping that service moves the VIPs."
                 f" {remedy} replace it with a health check."
             )
-        if others[name].active and not others[name]["UnitFileState"].startswith("enabled"):
+        if states[name].active and not states[name]["UnitFileState"].startswith("enabled"):
             raise CutoverFailed(
                 f"{old.name} has {setting}={name}, which would no longer start at boot. {remedy}"
                 f" enable {name}."
@@ -89,24 +93,32 @@ def check_scripts_end(processes: Collection[Path], sleep: Callable[[float], None
 
     :raises CutoverFailed: one runs for longer, as it does with a service in the foreground.
     """
-    own = {one.name for one in processes}
-    parents = {pid: stat[1] for pid in os.listdir(PROC) if pid.isdigit() and (stat := _stat(pid))}
-    runners = {pid for pid in own if parents.get(pid) in own}  # the main process has only jobs
-    for pid in (pid for pid, parent in parents.items() if parent in runners):
-        with suppress(OSError):  # the script has ended
-            words = os.fsdecode((PROC / pid / "cmdline").read_bytes()).rstrip("\0").split("\0")
-            # The reader of a notify_fifo never ends, and flip does not run it.
-            while not Path(words[-1]).is_fifo() and (stat := _stat(pid)):
-                age = _uptime() - int(stat[STARTED]) / os.sysconf("SC_CLK_TCK")
-                if age > queue.TIMEOUT:
-                    name = " ".join((words[0], *filter(os.path.isfile, words[1:])))
-                    raise CutoverFailed(
-                        f"A script of keepalived has run for {age:.0f} s (process {pid}, {name})."
-                        f" It would end with keepalived, and flip ends scripts after"
-                        f" {queue.TIMEOUT:g} s. On every host, make it start its service with"
-                        " systemctl or &. Then start the service in that way here."
-                    )
-                sleep(GLANCE)
+    daemon_pids = {process.name for process in processes}
+    parents = {
+        pid: stat[_PARENT] for pid in os.listdir(PROC) if pid.isdigit() and (stat := _stat(pid))
+    }
+    # keepalived's child processes run the scripts. Its main process has only jobs.
+    runners = {pid for pid in daemon_pids if parents.get(pid) in daemon_pids}
+    for pid, parent in parents.items():
+        if parent in runners:
+            with suppress(OSError):  # the script has ended
+                _await_script(pid, sleep)
+
+
+def _await_script(pid: str, sleep: Callable[[float], None]) -> None:
+    words = os.fsdecode((PROC / pid / "cmdline").read_bytes()).rstrip("\0").split("\0")
+    # The reader of a notify_fifo never ends, and flip does not run it.
+    while not Path(words[-1]).is_fifo() and (stat := _stat(pid)):
+        age = _uptime() - int(stat[STARTED]) / os.sysconf("SC_CLK_TCK")
+        if age > queue.TIMEOUT:
+            name = " ".join((words[0], *filter(os.path.isfile, words[1:])))
+            raise CutoverFailed(
+                f"A script of keepalived has run for {age:.0f} s (process {pid}, {name})."
+                f" It would end with keepalived, and flip ends scripts after"
+                f" {queue.TIMEOUT:g} s. On every host, make it start its service with"
+                " systemctl or &. Then start the service in that way here."
+            )
+        sleep(GLANCE)
 
 
 def spare_jobs(processes: Collection[Path]) -> None:
@@ -116,19 +128,19 @@ def spare_jobs(processes: Collection[Path]) -> None:
     :raises SystemdUnavailable: systemd does not answer.
     """
     unit = unit_of(processes)
-    own = {one.name for one in processes}
+    daemon_pids = {process.name for process in processes}
     if unit is None or unit["KillMode"] in ("process", "none"):
         return
     reason = "they keep starting others"
     for _ in range(ATTEMPTS):
-        if not (jobs := list(_jobs(unit["MainPID"], own))):
+        if not (jobs := list(_jobs(unit["MainPID"], daemon_pids))):
             return
         name = f"{unit.name.removesuffix('.service').replace('@', '-')}-jobs-{secrets.token_hex(4)}"
         try:
             Systemd().adopt(f"{name}.scope", f"Jobs that {unit.name} has started", jobs)
         except SystemdUnavailable as error:
             reason = error.details
-    if jobs := list(_jobs(unit["MainPID"], own)):
+    if jobs := list(_jobs(unit["MainPID"], daemon_pids)):
         raise CutoverFailed(
             f"Stopping {unit.name} would kill the processes {few(jobs)}, which its scripts have"
             f" started, and they cannot be moved ({reason}). Set KillMode=process with 'systemctl"
@@ -136,21 +148,23 @@ def spare_jobs(processes: Collection[Path]) -> None:
         )
 
 
-def _jobs(main: str, own: Collection[str]) -> Iterator[int]:
+def _jobs(main: str, daemon_pids: Collection[str]) -> Iterator[int]:
     """Yield the processes in the daemon's control group, except itself and its running scripts.
 
     keepalived's other processes run the scripts; the main one adopts what they leave behind.
     """
     group = _control_group(PROC / main)
+    if not group:
+        return
     parents: dict[str, str] = {}
-    for pid in filter(str.isdigit, os.listdir(PROC)) if group else ():
+    for pid in filter(str.isdigit, os.listdir(PROC)):
         if pid != main and _control_group(PROC / pid) == group and (stat := _stat(pid)):
-            parents[pid] = stat[1]
+            parents[pid] = stat[_PARENT]
     for pid in parents:
         eldest = pid
         while parents[eldest] in parents:
             eldest = parents[eldest]
-        if eldest not in own:
+        if eldest not in daemon_pids:
             yield int(pid)
 
 
@@ -158,7 +172,8 @@ def _stat(pid: str) -> list[str]:
     """Return the fields of a process that follow its name, or none if it has exited."""
     with suppress(OSError):
         fields = (PROC / pid / "stat").read_bytes().rpartition(b")")[2].decode().split()
-        return [] if fields[:1] == ["Z"] else fields
+        is_zombie = fields[:1] == ["Z"]
+        return [] if is_zombie else fields
     return []
 
 
@@ -169,7 +184,8 @@ def _uptime() -> float:
 def _control_group(process: Path) -> str:
     """Return the control group of a process's service in any hierarchy, or "" if it has none."""
     with suppress(OSError):  # the process has exited
-        for line in os.fsdecode((process / "cgroup").read_bytes()).splitlines()[::-1]:  # v2 is last
+        lines = os.fsdecode((process / "cgroup").read_bytes()).splitlines()
+        for line in reversed(lines):  # cgroup v2 is last
             if line.endswith(".service"):
                 return line.split(":", 2)[2]
     return ""

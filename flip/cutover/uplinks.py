@@ -21,7 +21,8 @@ from flip.kernel.interface import Address, is_macvlan
 from flip.kernel.netlink.rtnetlink import delete_address, new_address
 from flip.kernel.subnets import VRRP_MACS
 
-LIFETIME, RENEWAL = 10, 1.0  # seconds
+LIFETIME = 10  # seconds, of the copy on `lo`
+RENEWAL = 1.0  # seconds between its renewals
 LOOPBACK = 1  # its interface index
 
 
@@ -29,19 +30,21 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
     """Return the VIPs on links without another global address of the same version, in order."""
 
     def place(address: Address) -> tuple[int, int]:
+        """Return the index of the real link of an address, and its IP version."""
         link = table.links[address.interface]
-        virtual = is_macvlan(link.name) or link.mac.startswith(VRRP_MACS)
-        return (virtual and link.lower) or link.number, address.version
+        has_virtual_mac = is_macvlan(link.name) or link.mac.startswith(VRRP_MACS)
+        number = link.lower if has_virtual_mac and link.lower else link.number
+        return number, address.version
 
     vips = set(addresses)
     links = table.links
     usable = [
-        one
-        for one in table.addresses
-        if _is_global(one.ip) and not leads_nowhere(links[one.interface])
+        address
+        for address in table.addresses
+        if _is_global(address.ip) and not leads_nowhere(links[address.interface])
     ]
-    supplied = {place(one) for one in usable if one not in vips}
-    return [one for one in usable if one in vips and place(one) not in supplied]
+    supplied = {place(address) for address in usable if address not in vips}
+    return [address for address in usable if address in vips and place(address) not in supplied]
 
 
 def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
@@ -51,13 +54,13 @@ def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
     does.
     """
     sources = table.order.sources
-    sources.expect({one.ip for one in addresses})
+    sources.expect({address.ip for address in addresses})
     return [
-        one.ip
-        for one in only_sources(table, addresses)
-        if (one.version, one.prefix) == (4, 32)  # keepalived deprecates a /128 too
-        and not table.addresses[one].marked
-        and sources.has_shared(table.links[one.interface], one.version)
+        address.ip
+        for address in only_sources(table, addresses)
+        if (address.version, address.prefix) == (4, 32)  # keepalived deprecates a /128 too
+        and not table.addresses[address].marked
+        and sources.has_shared(table.links[address.interface], address.version)
     ]
 
 
@@ -69,10 +72,11 @@ class LoopbackCopy:
     ) -> None:
         self._kernel = kernel
         self._due = 0.0
-        copies = (Address("lo", one.ip, 32) for one in sources if one.version == 4)
-        self._copy = copy = next(copies, None)
+        copies = (Address("lo", source.ip, 32) for source in sources if source.version == 4)
+        copy = next(copies, None)
         if copy and copy in table.addresses and table.addresses[copy].label != CUTOVER_LABEL:
-            self._copy = None  # the host's own, as on an LVS real server
+            copy = None  # the host's own, as on an LVS real server
+        self._copy = copy
         if self._copy is not None:
             cleanup.callback(kernel.execute, [delete_address(self._copy, LOOPBACK)])
 
@@ -84,7 +88,8 @@ class LoopbackCopy:
         if self._copy is not None and time.monotonic() >= self._due:
             request = new_address(self._copy, LOOPBACK, LIFETIME, CUTOVER_LABEL, marked=False)
             (result,) = self._kernel.execute([request])
-            if result.errno and not self._due:
+            is_first = not self._due
+            if result.errno and is_first:
                 raise CutoverFailed(f"Cannot add {self._copy}: {result}.")
             self._due = time.monotonic() + RENEWAL
 

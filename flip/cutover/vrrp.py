@@ -16,22 +16,31 @@ from flip.errors import CutoverFailed
 from flip.kernel.blocking import listed
 from flip.kernel.sockets import EQUAL, GIVE, LOAD, LOAD_BYTE, WHOLE, attach_filter
 
-VRRP, AUTHENTICATION_HEADER = 112, 51  # IP protocols
-EVERY_PROTOCOL, ALL_MULTICAST, OUTGOING = 3, 2, 4  # ETH_P_ALL, PACKET_MR_ALLMULTI, PACKET_OUTGOING
+VRRP = 112  # IP protocol
+AUTHENTICATION_HEADER = 51  # IP protocol
+EVERY_PROTOCOL = 3  # ETH_P_ALL
+ALL_MULTICAST = 2  # PACKET_MR_ALLMULTI
+OUTGOING = 4  # PACKET_OUTGOING
 ETHERTYPE = 0xFFFFF000  # SKF_AD_OFF + SKF_AD_PROTOCOL
 HEADER = 8  # bytes before the addresses
 MARGIN = 0.5  # seconds for a backup to act on its timer
+# The first byte of an advertisement: the version of VRRP, and the type 1.
+_VERSION_2 = 0x21
+_VERSION_3 = 0x31
+_MOST_READS = 1000  # packets in one call, so that a flood cannot stall the command
+# A socket filter (classic BPF) that passes only VRRP. Each instruction has its operation, the
+# number of instructions to skip if a comparison holds and if it does not, and its operand.
 FILTER = [
     (LOAD, 0, 0, ETHERTYPE),
-    (EQUAL, 0, 2, 0x86DD),
-    (LOAD_BYTE, 0, 0, 6),
+    (EQUAL, 0, 2, 0x86DD),  # IPv6?
+    (LOAD_BYTE, 0, 0, 6),  # its next header
     (EQUAL, 4, 5, VRRP),
-    (EQUAL, 0, 4, 0x0800),
-    (LOAD_BYTE, 0, 0, 9),
+    (EQUAL, 0, 4, 0x0800),  # IPv4?
+    (LOAD_BYTE, 0, 0, 9),  # its protocol
     (EQUAL, 1, 0, VRRP),
     (EQUAL, 0, 1, AUTHENTICATION_HEADER),
-    (GIVE, 0, 0, WHOLE),
-    (GIVE, 0, 0, 0),
+    (GIVE, 0, 0, WHOLE),  # accept
+    (GIVE, 0, 0, 0),  # drop
 ]
 
 
@@ -50,29 +59,53 @@ class Advertisement(NamedTuple):
     @property
     def takeover(self) -> float:
         """The seconds within which every backup takes over, unless another one follows."""
-        return (4 if self.priority else 1) * self.interval + MARGIN
+        # A backup waits for three advertisements and a skew of up to one, or only for the skew.
+        intervals = 4 if self.priority else 1
+        return intervals * self.interval + MARGIN
 
 
 def read_advertisement(packet: bytes) -> Advertisement | None:
     """Return the advertisement in an IP packet, or None if there is none."""
     with suppress(IndexError, ValueError):  # it is truncated
-        if packet[0] >> 4 == 4:
-            size, protocol, source, start = 4, packet[9], packet[12:16], 4 * (packet[0] & 15)
-        else:
-            size, protocol, source, start = 16, packet[6], packet[8:24], 40
-        if protocol == AUTHENTICATION_HEADER:
-            protocol, start = packet[start], start + 4 * (packet[start + 1] + 2)
-        kind, _, priority, count, high, low = packet[start : start + 6]
-        if protocol == VRRP and kind in (0x21, 0x31):
-            interval = low if kind == 0x21 else ((high & 15) << 8 | low) / 100
-            places = range(start + HEADER, start + HEADER + count * size, size)
-            ips = frozenset(str(ip_address(packet[at : at + size])) for at in places)
-            return Advertisement(str(ip_address(source)), priority, interval, ips)
+        protocol, source, payload = _split_ip_packet(packet)
+        kind, _, priority, count, interval_high, interval_low = payload[:6]
+        if protocol != VRRP or kind not in (_VERSION_2, _VERSION_3):
+            return None
+        interval: float = interval_low
+        if kind == _VERSION_3:  # 12 bits, in hundredths of a second
+            interval = ((interval_high & 0x0F) << 8 | interval_low) / 100
+        source_ip = ip_address(source)
+        size = len(source_ip.packed)
+        offsets = range(HEADER, HEADER + count * size, size)
+        ips = frozenset(str(ip_address(payload[at : at + size])) for at in offsets)
+        return Advertisement(str(source_ip), priority, interval, ips)
     return None
 
 
+def _split_ip_packet(packet: bytes) -> tuple[int, bytes, bytes]:
+    """Return the protocol, source address and payload, skipping an authentication header.
+
+    :raises IndexError: the packet is truncated.
+    """
+    ip_version = packet[0] >> 4
+    if ip_version == 4:
+        protocol = packet[9]
+        source = packet[12:16]
+        header_size = 4 * (packet[0] & 0x0F)
+    else:
+        protocol = packet[6]
+        source = packet[8:24]
+        header_size = 40
+    payload = packet[header_size:]
+    if protocol == AUTHENTICATION_HEADER:
+        protocol = payload[0]
+        header_size = 4 * (payload[1] + 2)
+        payload = payload[header_size:]
+    return protocol, source, payload
+
+
 class Advertisers:
-    """The other hosts that advertise some VIPs."""
+    """Tracks which other hosts advertise any of `vips`, and when a backup would replace them."""
 
     def __init__(self, vips: Collection[str], clock: Callable[[], float]) -> None:
         # The same link-local address may be in use on every link.
@@ -126,7 +159,7 @@ class VrrpListener:
     def read(self) -> None:
         """Read the queued packets."""
         with suppress(OSError):  # nothing is queued
-            for _ in range(1000):
+            for _ in range(_MOST_READS):
                 packet, (_, _, direction, *_) = self.sock.recvfrom(65536)
-                if (one := read_advertisement(packet)) is not None:
-                    self._advertisers.hear(one, own=direction == OUTGOING)
+                if (advertisement := read_advertisement(packet)) is not None:
+                    self._advertisers.hear(advertisement, own=direction == OUTGOING)
