@@ -30,7 +30,7 @@ def up(address: Address, interface: str) -> list[str]:
     status, output, error = _ask(interface)
     if status:
         raise HookError(f"no such interface: {interface} ({error})", REFUSED)
-    if "UP" not in output.split("<", 1)[-1].split(">", 1)[0].split(","):
+    if "UP" not in _flags(output):
         remedy = command("ifconfig", interface, "up")
         raise HookError(f"the interface {interface} is down ({remedy})")
     if "status: no carrier" in output:
@@ -54,7 +54,8 @@ def down(address: Address, interface: str) -> list[str]:
         try:
             _run(interface, family, str(address.ip), "-alias")
         except HookError:
-            if address.ip in _addresses(_ask(interface)[1]):
+            _, output, _ = _ask(interface)
+            if address.ip in _addresses(output):
                 raise
     return []
 
@@ -65,23 +66,23 @@ def _ask(*words: str) -> tuple[int, str, str]:
     :raises HookError: `ifconfig` is not installed, or does not finish.
     """
     try:
-        done = run_command(
+        process = run_command(
             [_ifconfig(), *words], timeout=TIMEOUT, env={**os.environ, "LC_ALL": "C"}
         )
     except NoExitStatus as failure:
         raise HookError(failure.details) from None
-    error = (done.stderr.strip() or "no reason given").splitlines()[0]
-    return done.returncode, done.stdout, error
+    error = (process.stderr.strip() or "no reason given").splitlines()[0]
+    return process.returncode, process.stdout, error
 
 
-def _run(*words: str, accepted: str = "\n") -> None:
+def _run(*words: str, accepted: str | None = None) -> None:
     """Run `ifconfig`, and check that it succeeded.
 
     :param accepted: an error text that counts as success.
     :raises HookError: the command failed.
     """
     status, _, error = _ask(*words)
-    if status == 0 or accepted in error:
+    if status == 0 or (accepted is not None and accepted in error):
         return
     command = " ".join(("ifconfig", *words))
     if any(text in error.lower() for text in DENIED):
@@ -98,7 +99,14 @@ def _ifconfig() -> str:
     raise HookError(f"ifconfig is neither on PATH nor in {', '.join(FALLBACK_DIRECTORIES)}")
 
 
+def _flags(output: str) -> list[str]:
+    """Return the flags in a description such as ``em0: flags=8843<UP,BROADCAST> mtu 1500``."""
+    from_first_flag = output.split("<", 1)[-1]
+    return from_first_flag.partition(">")[0].split(",")
+
+
 def _words(address: Address) -> list[str]:
+    """Return the arguments that describe an address to `ifconfig`."""
     if address.version == 4:
         return ["inet", str(address.ip), "netmask", str(address.netmask)]
     length = address.network.prefixlen

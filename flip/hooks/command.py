@@ -20,8 +20,9 @@ def main(event: str, arguments: list[str], platform: str = sys.platform) -> int:
             print(f"ip_down: {refusal}; never added, so nothing to remove", file=sys.stderr)
             return 0
         address, interface = read_request(arguments)
-        system = import_module("flip.hooks.linux" if platform == "linux" else "flip.hooks.bsd")
-        warnings = {"up": system.up, "down": system.down}[event](address, interface)
+        backend = import_module("flip.hooks.linux" if platform == "linux" else "flip.hooks.bsd")
+        actions = {"up": backend.up, "down": backend.down}
+        warnings = actions[event](address, interface)
     except HookError as failure:
         print(f"ip_{event}: {failure}", file=sys.stderr)
         return failure.status
@@ -35,5 +36,6 @@ def _never_up(arguments: list[str]) -> str | None:
     try:
         read_request(arguments)
     except HookError as failure:
+        # After a call with the wrong number of arguments, the address may still be present.
         return str(failure) if len(arguments) == 2 else None
     return None

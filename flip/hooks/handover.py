@@ -1,4 +1,9 @@
-"""Leaves an announcement to the daemon while that has no quorum; see `flip.addresses.hooked`."""
+"""Lets a hook leave the announcement of an address to the daemon.
+
+A node without quorum must not draw clients away from another owner. Its daemon then listens on an
+abstract socket, the *gate*, and decides itself when to announce; see `flip.addresses.hooked`. If
+the hook cannot connect, it announces as usual.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +13,7 @@ import struct
 
 from flip.kernel.interface import Address
 
-CREDENTIALS = struct.Struct("=iII")  # pid, uid, gid
+CREDENTIALS = struct.Struct("=iII")  # struct ucred: pid, uid, gid
 WITHIN = 1.0  # seconds to wait for the daemon
 
 
@@ -18,7 +23,7 @@ def gate() -> str:
 
 
 def handed_over(address: Address) -> bool:
-    """Return whether the daemon has no quorum, in which case it decides on the announcement."""
+    """Pass an address to the daemon's gate; return False if the hook must announce it itself."""
     if not gate():
         return False
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as daemon:
@@ -28,7 +33,8 @@ def handed_over(address: Address) -> bool:
         except OSError:
             return False
         peer = daemon.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
-        if CREDENTIALS.unpack(peer)[1] not in (0, os.getuid()):
+        _pid, uid, _gid = CREDENTIALS.unpack(peer)
+        if uid not in (0, os.getuid()):
             return False  # any user can bind an abstract socket
         try:
             daemon.send(os.fsencode(f"{address.interface} {address.ip}/{address.prefix}\n"))

@@ -51,9 +51,9 @@ def up(asked: request.Address, interface: str) -> list[str]:
         # A /32 comes first in the address list. Without its own label, programs that look up "the"
         # address of the interface would get the VIP.
         label = "flip"[: room_for_label(address.interface)] if address.prefix == 32 else ""
-        ended = kernel.change(AddAddress(address, label=label or None, marked=False), link)
-        if ended.errno:
-            raise refusal(address, ended)
+        result = kernel.change(AddAddress(address, label=label or None, marked=False), link)
+        if result.errno:
+            raise refusal(address, result)
         table = kernel.around(link, address.ip)
     return _announced(address, table) + _others(address, table)
 
@@ -70,11 +70,11 @@ def down(asked: request.Address, interface: str) -> list[str]:
             # The address disappeared with its interface.
             return [f"no such interface: {interface}, so {asked.ip} is not on it"]
         address = _placed(asked, link)
-        ended = kernel.change(RemoveAddress(address), link)
+        result = kernel.change(RemoveAddress(address), link)
         table = kernel.around(link, address.ip)
         if address in table.addresses:
-            if ended.errno:
-                raise refusal(address, ended)
+            if result.errno:
+                raise refusal(address, result)
             raise HookError(f"{address} reappeared after removal: another process is adding it")
     return _others(address, table)
 
@@ -108,8 +108,8 @@ def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
     """
     link = _link(kernel, interface)
     if link is None:
-        here = ", ".join(name for _, name in socket.if_nameindex())
-        raise HookError(f"no such interface: {interface} (available: {here})", REFUSED)
+        available = ", ".join(name for _, name in socket.if_nameindex())
+        raise HookError(f"no such interface: {interface} (available: {available})", REFUSED)
     if not link.flags & UP:
         remedy = command("ip", "link", "set", "dev", link.name or interface, "up")
         raise HookError(f"the interface {link.name} is down ({remedy})")
@@ -124,11 +124,15 @@ def _placed(asked: request.Address, link: LinkMessage) -> Address:
 
 
 def _others(address: Address, table: Table) -> list[str]:
-    places = (one for one in table.places(address.ip) if one != address)
-    others = [str(one) for one in places if is_copy(one, address.interface, table.links)]
-    if not others:
+    """Return a warning if this host also has the IP on a different interface or prefix length."""
+    copies = [
+        str(place)
+        for place in table.places(address.ip)
+        if place != address and is_copy(place, address.interface, table.links)
+    ]
+    if not copies:
         return []
-    return [f"{address.ip} is also on this host as {', '.join(others)}; leaving that in place"]
+    return [f"{address.ip} is also on this host as {', '.join(copies)}; leaving that in place"]
 
 
 def _announced(address: Address, table: Table) -> list[str]:

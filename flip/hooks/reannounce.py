@@ -21,6 +21,8 @@ PAUSE = 0.04  # seconds between two addresses: strict switches pass 100 packets 
 LONGEST = 256  # maximum message size in bytes
 
 Announce = Callable[[Address], bool]  # announces an address if present; returns whether it did
+# A heap of repeats: the monotonic time at which each is due, and its "INTERFACE IP/PREFIX".
+_Agenda = list[tuple[float, str]]
 
 
 def announce_again(address: Address, announce: Announce) -> None:
@@ -56,14 +58,15 @@ def _spawn(name: str, message: bytes, announce: Announce) -> None:
 
 def _detach() -> None:
     """Close inherited descriptors, because the daemon reads the hook's output until end of file."""
-    nothing = os.open(os.devnull, os.O_RDWR)
+    null_device = os.open(os.devnull, os.O_RDWR)
     for descriptor in range(3):
-        os.dup2(nothing, descriptor)
+        os.dup2(null_device, descriptor)
     os.closerange(3, 256)
     os.chdir("/")
 
 
 def _serve(name: str, message: bytes, announce: Announce) -> None:
+    """Repeat the announcements of `message`, and of those that arrive on the socket `name`."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as messages:
         messages.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         try:
@@ -71,34 +74,41 @@ def _serve(name: str, message: bytes, announce: Announce) -> None:
         except OSError:  # another hook started the process first
             messages.sendto(message, name)
             return
-        agenda: list[tuple[float, str]] = []
+        agenda: _Agenda = []
         _plan(agenda, message)
         while agenda:
-            messages.settimeout(max(0.001, agenda[0][0] - time.monotonic()))
+            due, _ = agenda[0]
+            messages.settimeout(max(0.001, due - time.monotonic()))
             try:
                 received, ancillary, _, _ = messages.recvmsg(
                     LONGEST, socket.CMSG_SPACE(CREDENTIALS.size)
                 )
             except TimeoutError:
-                due = heapq.heappop(agenda)[1]
-                if not _reannounce(due, announce):
-                    agenda = [one for one in agenda if one[1] != due]
-                    heapq.heapify(agenda)
+                _repeat_next(agenda, announce)
                 time.sleep(PAUSE)
             else:
                 if _is_trusted(ancillary):
                     _plan(agenda, received)
 
 
-def _plan(agenda: list[tuple[float, str]], message: bytes) -> None:
+def _repeat_next(agenda: _Agenda, announce: Announce) -> None:
+    """Make the earliest repeat, and cancel the later ones of an address that is gone."""
+    _, address = heapq.heappop(agenda)
+    if not _reannounce(address, announce):
+        agenda[:] = [(due, planned) for due, planned in agenda if planned != address]
+        heapq.heapify(agenda)
+
+
+def _plan(agenda: _Agenda, message: bytes) -> None:
     now = time.monotonic()
-    for after in AGAIN:
-        heapq.heappush(agenda, (now + after, message.decode()))
+    for delay in AGAIN:
+        heapq.heappush(agenda, (now + delay, message.decode()))
 
 
 def _is_trusted(ancillary: list[tuple[int, int, bytes]]) -> bool:
     """Return whether the kernel's credentials show that this user or root sent a message."""
-    return any(CREDENTIALS.unpack(data)[1] in (0, os.getuid()) for _, _, data in ancillary)
+    senders = (CREDENTIALS.unpack(data) for _level, _kind, data in ancillary)
+    return any(uid in (0, os.getuid()) for _pid, uid, _gid in senders)
 
 
 def _reannounce(message: str, announce: Announce) -> bool:

@@ -1,9 +1,15 @@
-"""Starts, stops and checks the systemd units of one data point.
+"""The hook `_units`, which starts, stops and checks the systemd units of one data point.
 
 The state of a unit decides whether a job has worked. The exit status of `systemctl stop` does not:
 it is 0 if processes are left over, and not 0 for a unit that does not exist.
 
-The logic is free of I/O, so that the simulator shares it: see `Steps`.
+Functions that return `Steps` are generators that run no command themselves: `status, output = yield
+"start", "--", name` asks the caller to run that systemctl command. `run` does so on this host, and
+the simulator on a simulated one.
+
+- A *trigger* is a socket, timer, path or target that may start other units at any time.
+- A unit's *parts* are the units that systemd stops with it (PartOf=, BindsTo=).
+- A unit's *followers* are ordered after it, so its stop job waits for theirs.
 """
 
 from __future__ import annotations
@@ -15,16 +21,19 @@ import time
 from flip.hooks.failure import FAILED, HookError
 from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
 
+# Lists of properties, for `systemctl show`.
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
 RESTART_RULES = "Restart,RestartForceExitStatus"
 PROPERTIES = f"{STATE},{RESTART_RULES},Triggers,Upholds,ConsistsOf,BoundBy,Before"
-FIRST_POLL, LONGEST_POLL = 0.01, 0.25  # seconds between two queries while a unit stops
-CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
+# Seconds between two queries while a unit stops.
+FIRST_POLL = 0.01
+LONGEST_POLL = 0.25
+CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")  # where cgroup v2 may be mounted
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 # While its interface exists, `flip cutover` lists the units that stay with this host's VIPs.
 CUTOVER = "/sys/class/net/flip-cutover"
 SPARED = "/run/flip-cutover.units"
-UNKNOWN_COUNT = str(2**64 - 1)
+UNKNOWN_COUNT = str(2**64 - 1)  # TasksCurrent, if systemd does not count tasks
 # An automount is left out, because its stop unmounts a file system that may still be in use.
 TRIGGER_TYPES = (".socket", ".timer", ".path", ".target")
 ALONE = "--job-mode=ignore-dependencies"  # the job neither waits for other units nor stops them
@@ -44,7 +53,10 @@ class Unit:
 
     def __init__(self, name: str, shown: str) -> None:
         self.name = name
-        self.properties = dict(line.partition("=")[::2] for line in shown.splitlines())
+        self.properties: dict[str, str] = {}
+        for line in shown.splitlines():
+            key, _, value = line.partition("=")
+            self.properties[key] = value
 
     def __getitem__(self, name: str) -> str:
         return self.properties.get(name, "")
@@ -55,7 +67,9 @@ class Unit:
             return f"{self.name} is {state}, but its processes still run"
         if state == "inactive" and self["LoadState"] != "loaded":
             return f"{self.name} is {self['LoadState'].replace('-', ' ')}"
-        return f"{self.name} is {state}" + (f" ({self['Result']})" if state == "failed" else "")
+        if state == "failed":
+            return f"{self.name} is failed ({self['Result']})"
+        return f"{self.name} is {state}"
 
     def names(self, key: str) -> list[str]:
         """Return the units that a property lists; systemctl quotes names with a backslash."""
@@ -76,8 +90,8 @@ class Unit:
     @property
     def followers(self) -> list[str]:
         """The units that start after this one and stop before it, except for flip's own."""
-        own = ("flip.service", "flip@")
-        return [name for name in self.names("Before") if not name.startswith(own)]
+        flip_prefixes = ("flip.service", "flip@")
+        return [name for name in self.names("Before") if not name.startswith(flip_prefixes)]
 
     @property
     def stopping(self) -> bool:
@@ -123,7 +137,9 @@ class Unit:
         group = self["ControlGroup"]
         if tasks.isdigit() and tasks != UNKNOWN_COUNT:
             return tasks != "0"
-        for root in CGROUPS if group else ():
+        if not group:
+            return False
+        for root in CGROUPS:
             try:
                 with open(f"{root}{group}/cgroup.events", "rb") as events:
                     return b"populated 1" in events.read()
@@ -145,9 +161,10 @@ def main(event: str, datum: str, arguments: list[str]) -> int:
 
 
 def _spared() -> set[str]:
+    """Return the units that `down` must leave running, because a cutover is in progress."""
     try:
         with open(SPARED) as file:
-            return set(file.read().split() if os.path.exists(CUTOVER) else ())
+            return set(file.read().split()) if os.path.exists(CUTOVER) else set()
     except OSError:
         return set()
 
@@ -157,8 +174,10 @@ def run(steps: Steps[T]) -> T:
     try:
         command = next(steps)
         while True:
-            if command[0] == "stop" and ALONE not in command:
-                command = steps.send(_await_stop(command[-1]))
+            is_ordinary_stop = command[0] == "stop" and ALONE not in command
+            if is_ordinary_stop:
+                unit_name = command[-1]
+                command = steps.send(_await_stop(unit_name))
             else:
                 command = steps.send(systemctl(*command))
     except StopIteration as end:
@@ -167,35 +186,49 @@ def run(steps: Steps[T]) -> T:
 
 
 def handle(event: str, datum: str, arguments: list[str]) -> Steps[None]:
-    """Handle `alive`, `down` or `check`; raise `HookError` on failure."""
+    """Handle `alive`, `down` or `check`; raise `HookError` on failure.
+
+    :param datum: the data point, which becomes the instance name of each template.
+    :param arguments: the units in start order. If `RESTART` is among them, they are stopped first.
+    """
     names = [instance(unit, datum) for unit in arguments if unit != RESTART]
     if event == "down" or RESTART in arguments:
         yield from stop(names)
-    if event != "down":
-        yield from (start if event == "alive" else check)(names)
+    if event == "alive":
+        yield from start(names)
+    elif event != "down":
+        yield from check(names)
 
 
 def start(names: list[str]) -> Steps[None]:
     """Start the units in order, from the first that is not active.
 
-    Later units are stopped first, because they have been running without that one.
+    Later units are stopped first, because they have been running without that one. So are the
+    earlier triggers that could start them again too soon.
     """
     units = yield from states(names)
-    first = next((at for at, unit in enumerate(units) if not unit.active), len(units))
-    later = [unit.name for unit in units[first + 1 :] if not unit.stopped]
-    triggers = [unit for unit in units[:first] if set(unit.activates).intersection(later)]
+    first_inactive = next((at for at, unit in enumerate(units) if not unit.active), len(units))
+    earlier = units[:first_inactive]
+    remaining = units[first_inactive:]
+    running_later = [unit.name for unit in remaining[1:] if not unit.stopped]
+    triggers = [unit for unit in earlier if set(unit.activates).intersection(running_later)]
     yield from _stop_triggers(triggers)
-    yield from stop(later)
-    if first < len(units) and units[first].awaits_restart:
+    yield from stop(running_later)
+    if remaining and remaining[0].awaits_restart:
         # A start would wait for RestartSec, which prolongs the outage and delays a quarantine.
-        yield "stop", ALONE, "--", units[first].name
-    for unit in (*triggers, *units[first:]):
-        if unit["ActiveState"] == "failed":
-            yield "reset-failed", "--", unit.name  # or its start limit may refuse the job
-        status, output = yield "start", "--", unit.name
-        if status:
-            raise HookError(f"cannot start {unit.name}: {first_line(output)}")
-    _require_active((yield from states(names)))
+        yield "stop", ALONE, "--", remaining[0].name
+    for unit in (*triggers, *remaining):
+        yield from _start_unit(unit)
+    final_states = yield from states(names)
+    _require_active(final_states)
+
+
+def _start_unit(unit: Unit) -> Steps[None]:
+    if unit["ActiveState"] == "failed":
+        yield "reset-failed", "--", unit.name  # or its start limit may refuse the job
+    status, output = yield "start", "--", unit.name
+    if status:
+        raise HookError(f"cannot start {unit.name}: {first_line(output)}")
 
 
 def stop(names: list[str]) -> Steps[None]:
@@ -213,13 +246,14 @@ def stop(names: list[str]) -> Steps[None]:
     triggers = [unit for unit in units if unit.activates and not unit.stopped]
     yield from _stop_triggers(triggers)
     for unit in reversed(units):
-        # Stopped units get no job, so that a node without the permission can drop its claim.
-        if unit in triggers or (yield from _remains(unit.name)):
+        if unit in triggers:
             yield from _stop_unit(unit.name)
-        for name in unit.names("Triggers"):
-            if (yield from _remains(name)):
-                yield from _stop_unit(name)
-    for unit in (yield from states(names)):
+        else:
+            yield from _stop_if_running(unit.name)
+        for triggered in unit.names("Triggers"):
+            yield from _stop_if_running(triggered)
+    final_states = yield from states(names)
+    for unit in final_states:
         if not unit.stopped:
             raise HookError(f"{unit.name} was started again; see journalctl -u '{unit.name}'")
 
@@ -228,22 +262,33 @@ def _stop_triggers(triggers: list[Unit]) -> Steps[None]:
     """Stop triggers, but not yet the services that require them."""
     for trigger in reversed(triggers):
         status, output = yield "stop", ALONE, "--", trigger.name
-        if status and (yield from states([trigger.name]))[0].active:
-            raise HookError(f"cannot stop {trigger.name}: {first_line(output)}")
+        if status:
+            (current,) = yield from states([trigger.name])
+            if current.active:
+                raise HookError(f"cannot stop {trigger.name}: {first_line(output)}")
+
+
+def _stop_if_running(name: str) -> Steps[None]:
+    """Request no job for a stopped unit, so that a node without permission can drop its claim."""
+    running = yield from _remains(name)
+    if running is not None:
+        yield from _stop_unit(name)
 
 
 def _stop_unit(name: str) -> Steps[None]:
+    """Stop a unit, and raise `HookError` if it or one of its parts still runs."""
     status, output = yield "stop", "--", name
-    if (left := (yield from _remains(name))) is not None:
-        why = first_line(output) if status else f"{left}; see journalctl -u '{left.name}'"
-        raise HookError(f"cannot stop {name}: {why}")
+    running = yield from _remains(name)
+    if running is not None:
+        reason = first_line(output) if status else f"{running}; see journalctl -u '{running.name}'"
+        raise HookError(f"cannot stop {name}: {reason}")
 
 
 def _remains(name: str) -> Steps[Unit | None]:
-    """Return the unit or one of its parts, unless all have stopped."""
+    """Return the first of a unit and its parts that has not stopped, or None."""
     (unit,) = yield from states([name])
     parts = yield from states(unit.parts)
-    return next((one for one in (unit, *parts) if not one.stopped), None)
+    return next((candidate for candidate in (unit, *parts) if not candidate.stopped), None)
 
 
 def _await_stop(name: str) -> tuple[int, str]:
@@ -251,17 +296,17 @@ def _await_stop(name: str) -> tuple[int, str]:
 
     After a refusal, wait only while a stop is running. A queued job may be waiting for flip's exit.
     """
-    names = [name, *show([name])[0].parts, ORDERING_TARGET]
+    (requested,) = show([name])
+    names = [name, *requested.parts, ORDERING_TARGET]
     delay = FIRST_POLL
     result = systemctl("stop", "--no-block", "--", name)
     while True:
         *units, target = show(names)
         if not any(unit.busy for unit in units):
             return result
-        if target.busy:
+        if target.busy:  # systemd is stopping the target, so the host is shutting down
             result = _overtake_shutdown(units) or result
-        refused = result[0] != 0
-        if refused and not _stop_is_running(units):
+        if _has_failed(result) and not _stop_is_running(units):
             return result
         time.sleep(delay)
         delay = min(1.5 * delay, LONGEST_POLL)
@@ -270,16 +315,22 @@ def _await_stop(name: str) -> tuple[int, str]:
 def _overtake_shutdown(units: list[Unit]) -> tuple[int, str] | None:
     """Start the stop jobs that a shutdown of the host holds back until flip has exited.
 
-    A job still waits for a later unit that is stopping by itself, such as a user of a mount.
+    `flip allow` orders the units before flip, so flip would otherwise wait for a job that waits for
+    flip. A job still waits for a follower that is stopping by itself, such as a user of a mount.
 
-    :returns: the best result of systemctl, or None if no job was due.
+    :returns: the first successful result of systemctl, or else the first; None if no job was due.
     """
     results = []
     for unit in units:
         queued = unit.busy and not unit.stopping
         if queued and not any(later.stopping for later in show(unit.followers)):
             results.append(systemctl("stop", "--no-block", ALONE, "--", unit.name))
-    return min(results, key=lambda result: result[0] != 0, default=None)
+    return min(results, key=_has_failed, default=None)
+
+
+def _has_failed(result: tuple[int, str]) -> bool:
+    status, _output = result
+    return status != 0
 
 
 def _stop_is_running(units: list[Unit]) -> bool:
@@ -298,8 +349,12 @@ def _stop_is_running(units: list[Unit]) -> bool:
 def check(names: list[str]) -> Steps[None]:
     """Raise `HookError` if systemd reports a unit that is not active.
 
-    Its silence is no failure: the node could neither restart nor stop the units, so it would only
-    take the VIPs from a service that may work. The survey raises the alarm.
+    The error has the status `BETWEEN_RUNS` if the units are only being restarted after a clean
+    exit.
+
+    It is no failure if systemd does not answer: the node could neither restart nor stop the units,
+    so it would only take the VIPs from a service that may work. `flip.units.survey` reports that
+    case.
     """
     try:
         units = yield from states(names)
@@ -311,7 +366,12 @@ def check(names: list[str]) -> Steps[None]:
 
 
 def _require_active(units: list[Unit]) -> None:
-    if any(unit.recycles for unit in units):  # its restart extends to the units that require it
+    """Raise `HookError` for the units that are not active, unless a clean restart explains that.
+
+    The restart of one unit extends to those that require it, so it excuses all that are
+    `between_runs`.
+    """
+    if any(unit.recycles for unit in units):
         units = [unit for unit in units if not unit.between_runs]
     if inactive := [str(unit) for unit in units if not unit.active]:
         raise HookError("; ".join(inactive))
@@ -336,7 +396,7 @@ def states(names: list[str]) -> Steps[list[Unit]]:
 def systemctl(*arguments: str) -> tuple[int, str]:
     """Run systemctl until it exits, and return its exit status and all of its output."""
     reader, writer = os.pipe()
-    outputs = [(os.POSIX_SPAWN_DUP2, writer, target) for target in (1, 2)]
+    outputs = [(os.POSIX_SPAWN_DUP2, writer, target) for target in (1, 2)]  # stdout, stderr
     command = ["systemctl", "--no-ask-password", "--no-pager", *arguments]
     with open(reader, errors="replace") as pipe:
         try:
@@ -346,7 +406,8 @@ def systemctl(*arguments: str) -> tuple[int, str]:
         finally:
             os.close(writer)
         output = pipe.read()
-    return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), output
+    _, wait_status = os.waitpid(pid, 0)
+    return os.waitstatus_to_exitcode(wait_status), output
 
 
 def first_line(output: str) -> str:
