@@ -66,31 +66,33 @@ def run_in_clone(
     :param timeout: in seconds.
     :raises SystemdUnavailable: the clone cannot be created or started, or has timed out.
     """
-    _, at, instance = service.name.removesuffix(".service").partition("@")
-    name = f"flip-clone-{secrets.token_hex(4)}{at}{instance}.service"
-    patient = systemd._replace(timeout=timeout + systemd.timeout)
+    _, at_sign, instance = service.name.removesuffix(".service").partition("@")
+    name = f"flip-clone-{secrets.token_hex(4)}{at_sign}{instance}.service"
+    patient_systemd = systemd._replace(timeout=timeout + systemd.timeout)
     try:
         with ExitStack() as cleanup:
             directory = Path(cleanup.enter_context(TemporaryDirectory(dir=RUNTIME_UNITS.parent)))
-            files = (Path(one) for one in (service["FragmentPath"], *service.names("DropInPaths")))
-            text = _service_sections(os.fsdecode(one.read_bytes()) for one in files)
-            own = LIFE_CYCLE.format(
+            paths = (service["FragmentPath"], *service.names("DropInPaths"))
+            settings = _service_sections(os.fsdecode(Path(path).read_bytes()) for path in paths)
+            life_cycle = LIFE_CYCLE.format(
                 command=" ".join(map(_quoted, command)),
                 timeout=timeout,
                 directory=directory,
                 name=service.name.replace("%", "%%"),
             )
-            # Private, because a drop-in may hold credentials.
-            (directory / name).write_bytes(os.fsencode("\n".join((*text, own))))
-            (directory / name).chmod(0o600)
-            cleanup.callback((directory / name).replace(RUNTIME_UNITS / name).unlink)
+            draft = directory / name
+            draft.write_bytes(os.fsencode("\n".join((*settings, life_cycle))))
+            draft.chmod(0o600)  # a drop-in may hold credentials
+            unit_file = draft.replace(RUNTIME_UNITS / name)
+            cleanup.callback(unit_file.unlink)
             cleanup.callback(_stop, systemd, name)
-            patient.control("start", name)
-            (ended,) = systemd.show([name], "ExecMainStatus").values()
-            output, errors = (_text(directory / one) for one in ("output", "errors"))
+            patient_systemd.control("start", name)
+            (finished_clone,) = systemd.show([name], "ExecMainStatus").values()
+            output = _text(directory / "output")
+            errors = _text(directory / "errors")
     except OSError as error:
         raise SystemdUnavailable(f"cannot clone {service.name}: {error}") from error
-    return CompletedProcess(command, int(ended["ExecMainStatus"]), output, errors)
+    return CompletedProcess(command, int(finished_clone["ExecMainStatus"]), output, errors)
 
 
 def _service_sections(texts: Iterable[str]) -> Iterator[str]:
@@ -106,6 +108,7 @@ def _service_sections(texts: Iterable[str]) -> Iterator[str]:
 
 
 def _quoted(word: str) -> str:
+    """Quote one word for ExecStart=, so that systemd expands no specifier or variable in it."""
     escaped = re.sub(r'[\x00-\x1f"\\]', lambda match: f"\\x{ord(match[0]):02x}", word)
     return '"' + escaped.replace("%", "%%").replace("$", "$$") + '"'
 

@@ -80,6 +80,7 @@ class CrashListener:
             self._connection.close()
 
     def _lost(self, reason: Failure) -> None:
+        """Warn once, and forget the connection; the next call of `watch` connects again."""
         self._connection = None
         if self._properties and not self._warned:
             self._warned = True
@@ -102,11 +103,13 @@ class CrashListener:
         properties.update({key: value for key, (_signature, value) in changed.items()})
         state = properties.get("SubState")
         result = properties.get("Result", "success")
-        if state == "auto-restart" and state != previous_state and result != "success":
+        restart_began = state == "auto-restart" and state != previous_state
+        if restart_began and result != "success":
             self._crashed(name, result)
 
 
 def _unit_name(path: str) -> str:
+    """Return the name of the unit at a D-Bus object path, in which ``_2e`` stands for a dot."""
     escaped = path.removeprefix(f"{UNITS}/")
     return re.sub(r"_([0-9a-f]{2})", lambda match: chr(int(match[1], 16)), escaped)
 

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from flip.hooks.units import Unit
 from flip.units.systemd import Systemd
 
+# The properties that list the units which a unit starts, and those which start it.
 STARTS = ("Wants", "Requires", "Upholds", "BindsTo", "Triggers")
 STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
 BOOT = frozenset(("sysinit.target", "basic.target", "multi-user.target", "graphical.target"))
@@ -24,17 +25,20 @@ def boot_starter(systemd: Systemd, unit: Unit, ignored: Collection[str] = ()) ->
     :param ignored: the units through which a start does not count.
     """
     seen = {unit.name, *ignored}
-    found = {name: name for name in related(unit, STARTERS)}  # each with the first unit on its path
-    while pending := {name: first for name, first in found.items() if name not in seen}:
-        if reached := sorted(BOOT.intersection(pending)):
-            return pending[reached[0]]
+    # A breadth-first search. It maps each unit to the direct starter through which it was reached.
+    frontier = {name: name for name in related(unit, STARTERS)}
+    while True:
+        pending = {name: direct for name, direct in frontier.items() if name not in seen}
+        if not pending:
+            return None
+        if boot_targets := BOOT.intersection(pending):
+            return pending[min(boot_targets)]
         seen.update(pending)
-        found = {
+        frontier = {
             starter: pending[name]
             for name, started in systemd.show(pending, ",".join(STARTERS)).items()
             for starter in related(started, STARTERS)
         }
-    return None
 
 
 def pulled_in(systemd: Systemd, units: Collection[Unit]) -> dict[str, str]:
@@ -47,12 +51,12 @@ def pulled_in(systemd: Systemd, units: Collection[Unit]) -> dict[str, str]:
     ignored = BOOT.union(unit.name for unit in units)
     starters: dict[str, str] = {}
     while units:
-        found = {
+        new_starters = {
             name: unit.name
             for unit in units
             for name in related(unit, STARTS)
             if name not in ignored and name not in starters
         }
-        starters |= found
-        units = systemd.show(found, ",".join(STARTS)).values()
+        starters |= new_starters
+        units = systemd.show(new_starters, ",".join(STARTS)).values()
     return starters

@@ -61,9 +61,10 @@ class Survey(NamedTuple):
 
     def faults_of(self, system: System) -> list[UnitFault]:
         """Return the distinct faults of a system's units."""
-        return [*dict.fromkeys(self.faults[one] for one in system.units if one in self.faults)]
+        faults = (self.faults[unit] for unit in system.units if unit in self.faults)
+        return list(dict.fromkeys(faults))
 
     def runs(self, system: System, datum: str) -> bool:
         """Return False if a unit of a data point is known to have stopped."""
         running = self.running
-        return running is None or all(instance(one, datum) in running for one in system.units)
+        return running is None or all(instance(unit, datum) in running for unit in system.units)

@@ -1,4 +1,7 @@
-"""Finds units that flip can run, but not safely. It blocks."""
+"""Finds units that flip can run, but not safely, and words a warning for each.
+
+An example is a unit that also starts at boot. The functions query systemd, and so block.
+"""
 
 from __future__ import annotations
 
@@ -46,10 +49,9 @@ def hazards(systemd: Systemd, systems: Sequence[System]) -> list[tuple[str, str]
 def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterator[str]:
     installed = [units[name] for name in system.units if units[name]["LoadState"] == "loaded"]
     for unit in installed:
-        # An instance that starts at boot is in systemd's memory.
-        loaded = filter(None, (units.get(instance(unit.name, datum)) for datum in system.data))
-        found = [_at_boot(systemd, one) for one in loaded]
-        yield from filter(None, (*found, _unwatchable(system, unit)))
+        yield from _boot_starts(systemd, system, unit, units)
+        if warning := _unwatchable(system, unit):
+            yield warning
     if not (system.verify or system.verify_check):
         yield from _unwatched_services(systemd, installed)
     if system.type != "replicate":  # replicas are meant to run on every host
@@ -58,28 +60,42 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         yield from _unlisted_triggers(installed)
     if system.exclusive and system.fence is None:
         # A release also waits for the job of a timer, and for the parts of a target.
-        others = (name for one in installed for name in (*one.names("Triggers"), *one.parts))
-        yield from _slow_stops(system, [*installed, *systemd.show(others, STOP_TIMEOUTS).values()])
+        names = (name for unit in installed for name in (*unit.names("Triggers"), *unit.parts))
+        awaited = systemd.show(names, STOP_TIMEOUTS).values()
+        yield from _slow_stops(system, [*installed, *awaited])
+
+
+def _boot_starts(
+    systemd: Systemd, system: System, unit: Unit, loaded: dict[str, Unit]
+) -> Iterator[str]:
+    """Yield a warning for each data point whose instance of a unit starts at boot."""
+    for datum in system.data:
+        # An instance that starts at boot is in systemd's memory, and so among the loaded units.
+        unit_instance = loaded.get(instance(unit.name, datum))
+        if unit_instance is not None and (warning := _at_boot(systemd, unit_instance)):
+            yield warning
 
 
 def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
+    """Return a warning with its remedy if a unit starts at boot, or None."""
     starter = boot_starter(systemd, unit)
     if starter is None:
         return None
-    if cluster := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
-        remedy = f"write 'manual' to /etc/postgresql/{cluster[1]}/{cluster[2]}/start.conf"
+    if unit["UnitFileState"] == "enabled":
+        remedy = f"run: systemctl disable {shlex.quote(unit.name)}"
+    elif postgresql := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
+        version, cluster = postgresql.groups()
+        remedy = f"write 'manual' to /etc/postgresql/{version}/{cluster}/start.conf"
         remedy += ", and run: systemctl daemon-reload"
     elif unit["SourcePath"] == "/etc/fstab" and starter.endswith("-fs.target"):
         remedy = "add noauto to its options in /etc/fstab, and run: systemctl daemon-reload"
     else:
         remedy = f"keep {starter} from starting it"
-    if unit["UnitFileState"] == "enabled":
-        remedy = f"run: systemctl disable {shlex.quote(unit.name)}"
     return f"{unit.name} starts at boot, even while a different host runs it; {remedy}"
 
 
 def _unlisted_triggers(units: list[Unit]) -> Iterator[str]:
-    """Yield a warning for each socket, timer or path that its own service starts and leaves."""
+    """Yield a warning for each trigger that its own service starts, but a release does not stop."""
     released = {name for unit in units for name in (unit["Id"], *unit.parts)}
     for unit in units:
         triggers = set(unit.names("TriggeredBy")).intersection(related(unit, STARTS))
@@ -109,7 +125,7 @@ def _unwatched_services(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
 
 
 def _as_configured(name: str) -> str:
-    """Return the template for the instance by which it was queried, or the name itself."""
+    """Turn the placeholder instance of a template, `ANY_INSTANCE`, back into the template."""
     return name.replace(f"@{ANY_INSTANCE}.", "@.")
 
 
@@ -136,8 +152,10 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
             f"{name} does not stay active, so every start counts as failed; set"
             " RemainAfterExit=yes, or list a timer that triggers it"
         )
-    idle = oneshot and re.match(r"$|\{ path=(/usr)?(/bin/)?true ", unit["ExecStart"])
-    if idle or (name.endswith(".target") and not unit["BindsTo"]):
+    # ExecStart is empty, or runs `true`.
+    does_nothing = oneshot and re.match(r"$|\{ path=(/usr)?(/bin/)?true ", unit["ExecStart"])
+    unbound_target = name.endswith(".target") and not unit["BindsTo"]
+    if does_nothing or unbound_target:
         return (
             f"{name} is only a wrapper, and stays active when the service crashes; list the units"
             " that do the work instead"
@@ -151,8 +169,9 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
 
 
 def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
+    """Yield one warning for all units that may take longer to stop than `hook_timeout`."""
     spans = {
-        _as_configured(one.name): one["TimeoutStopUSec"] or one["TimeoutUSec"] for one in units
+        _as_configured(unit.name): unit["TimeoutStopUSec"] or unit["TimeoutUSec"] for unit in units
     }
     slow = [
         f"{name} ({span})" for name, span in spans.items() if seconds(span) > system.hook_timeout
@@ -168,5 +187,7 @@ def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
 
 def seconds(span: str) -> float:
     """Return the length of a time span as systemctl prints it, such as ``1min 30s``."""
+    if span == "infinity":
+        return math.inf
     parts = re.findall(r"([\d.]+)([a-z]+)", span)
-    return math.inf if span == "infinity" else sum(float(n) * SECONDS[unit] for n, unit in parts)
+    return sum(float(amount) * SECONDS[unit] for amount, unit in parts)

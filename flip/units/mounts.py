@@ -25,16 +25,34 @@ HARMLESS_TYPES = frozenset((
 
 def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
     """Yield a warning for each mount that a former owner would keep, or a new one would lack."""
+    managed = _managed_units(systemd, system)
+    released = {name for unit in managed for name in (unit["Id"], *unit.parts)}
+    starters = pulled_in(systemd, managed)
+    place = '"units"' if len(system.data) == 1 else 'the "units" of a system with one data point'
+    yield from _kept_mounts(systemd, starters, released, place)
+    yield from _lacking_mounts(systemd, managed, released.union(starters), place)
+
+
+def _managed_units(systemd: Systemd, system: System) -> list[Unit]:
+    """Return the units that a system lists, and those that they trigger."""
     names = (
         instance(unit, datum) for unit in system.units for datum in system.data[:INSTANCE_LIMIT]
     )
     listed = systemd.show(names, UNIT_PROPERTIES).values()
     triggered = (name for unit in listed for name in unit.names("Triggers"))
-    managed = [*listed, *systemd.show(triggered, UNIT_PROPERTIES).values()]
-    released = {name for unit in managed for name in (unit["Id"], *unit.parts)}
-    starters = pulled_in(systemd, managed)
+    return [*listed, *systemd.show(triggered, UNIT_PROPERTIES).values()]
+
+
+def _kept_mounts(
+    systemd: Systemd, starters: dict[str, str], released: set[str], place: str
+) -> Iterator[str]:
+    """Yield a warning for each disk that an acquisition mounts, but a release does not unmount.
+
+    :param starters: for each unit that is started indirectly, a unit that starts it.
+    :param released: the units that a release stops.
+    :param place: where the warning tells the operator to list the mount.
+    """
     mounts = sorted(name for name in starters.keys() - released if name.endswith(".mount"))
-    place = '"units"' if len(system.data) == 1 else 'the "units" of a system with one data point'
     for name, mount in systemd.show(mounts, MOUNT_PROPERTIES).items():
         if _may_be_shared_disk(systemd, mount, released):
             yield (
@@ -42,8 +60,14 @@ def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
                 f" it mounted, which can corrupt a shared disk; list it first in {place}, or mount"
                 " it at boot if each host has its own"
             )
+
+
+def _lacking_mounts(
+    systemd: Systemd, managed: list[Unit], started: set[str], place: str
+) -> Iterator[str]:
+    """Yield a warning for each mount that a unit needs (Requisite=), but that nothing starts."""
     users = {name: unit.name for unit in managed for name in unit.names("Requisite")}
-    unstarted = users.keys() - released - starters.keys()
+    unstarted = users.keys() - started
     needed = sorted(name for name in unstarted if name.endswith(".mount"))
     for name, mount in systemd.show(needed, MOUNT_PROPERTIES).items():
         if mount["FragmentPath"] and boot_starter(systemd, mount) is None:

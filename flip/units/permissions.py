@@ -1,4 +1,9 @@
-"""The files with which root lets flip's service do more than its unit allows."""
+"""The files with which root lets flip's service do more than its unit allows.
+
+`flip allow` installs them: a polkit rule for the units that flip may control, drop-ins that order
+those units before flip and open its sandbox, and a udev rule for the watchdog device. They are also
+the only record of what is allowed, so `read` parses them.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ SYSTEMD = Path("etc/systemd/system")
 POLKIT_RULE = Path("etc/polkit-1/rules.d/49-flip-allow.rules")
 UDEV_RULE = Path("etc/udev/rules.d/60-flip-allow.rules")
 DROP_IN = "50-flip-allow.conf"
-SERVICES = ("flip.service", "flip@.service")
+SERVICES = ("flip.service", "flip@.service")  # only the first has a sandbox
 STARTER_SERVICE = "flip-units.service"
 HEADER = "Written by 'flip allow', which replaces this file."
 DEVICE = re.compile(r"/dev/[\w/.-]+", re.ASCII)
@@ -134,19 +139,21 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
     :param unordered: the units that start after flip, so that ordering them would make a cycle.
     """
     units, device, script_users = permissions
-    found = _common_files(units, user) if units else {}
+    texts = _common_files(units, user) if units else {}
     for name in units.keys() - unordered:
-        found[SYSTEMD / f"{name}.d" / DROP_IN] = f"# {HEADER}\n[Unit]\nBefore={ORDERING_TARGET}\n"
+        texts[SYSTEMD / f"{name}.d" / DROP_IN] = f"# {HEADER}\n[Unit]\nBefore={ORDERING_TARGET}\n"
     if device is not None:
         match = f'KERNEL=="{Path(device).name}", SUBSYSTEM=="misc|watchdog"'
-        found[UDEV_RULE] = f'# {HEADER}\n{match}, OWNER="{user}"\n'
-    for service in SERVICES if units or device or script_users else ():
-        lines = _service_lines(permissions, sandboxed=service == SERVICES[0])
-        found[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
-    return found
+        texts[UDEV_RULE] = f'# {HEADER}\n{match}, OWNER="{user}"\n'
+    if units or device or script_users:
+        for service in SERVICES:
+            lines = _service_lines(permissions, sandboxed=service == SERVICES[0])
+            texts[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
+    return texts
 
 
 def _common_files(units: Mapping[str, tuple[str, ...]], user: str) -> dict[Path, str]:
+    """Return the files that all units share: the polkit rule, the target and its starter."""
     entries = (f"        {json.dumps(name)}: {json.dumps(units[name])}" for name in sorted(units))
     table = "{\n" + ",\n".join(entries) + "\n    }"
     return {
@@ -157,6 +164,7 @@ def _common_files(units: Mapping[str, tuple[str, ...]], user: str) -> dict[Path,
 
 
 def _service_lines(permissions: Permissions, *, sandboxed: bool) -> Iterator[str]:
+    """Yield the lines of the drop-in for one of flip's own services."""
     if permissions.units:
         yield from ("[Unit]", f"Wants={ORDERING_TARGET}", f"After={ORDERING_TARGET}")
     if permissions.script_users:

@@ -51,13 +51,15 @@ def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:
     :param id: None if the service must find its ID by itself.
     :raises SystemdUnavailable: systemd cannot run the test.
     """
-    arguments = (*PROGRAM, os.path.abspath(path), *filter(None, [id]))
+    arguments: tuple[str, ...] = (*PROGRAM, os.path.abspath(path))
+    if id:
+        arguments += (id,)
     if unit is None:
         try:
-            done = run_command((sys.executable, *arguments), timeout=TIMEOUT)
+            process = run_command((sys.executable, *arguments), timeout=TIMEOUT)
         except NoExitStatus as error:
             return _unable(own_user(), error.details)
-        return _report(done, own_user())
+        return _report(process, own_user())
     systemd = Systemd()
     properties = f"LoadState,NeedDaemonReload,User,ExecStart,{clone.PROPERTIES}"
     service = systemd.show([unit], properties)[unit]
@@ -76,11 +78,16 @@ def service_of(path: Path, id: str) -> str | None:
     :raises SystemdUnavailable: systemd does not answer.
     """
     properties = "ExecStart,ActiveState,UnitFileState"
-    own, sole = Systemd().show([f"flip@{id}.service", "flip.service"], properties).values()
-    in_use = own["ActiveState"] != "inactive" or own["UnitFileState"].startswith("enabled")
-    service = own if in_use else sole
-    named = re.search(r" (?:-c |--config[ =])(/.*?)(?= -| ;)", service["ExecStart"])
-    return service.name if named and Path(named[1]).resolve() == path.resolve() else None
+    instance, plain = Systemd().show([f"flip@{id}.service", "flip.service"], properties).values()
+    instance_in_use = instance["ActiveState"] != "inactive" or instance["UnitFileState"].startswith(
+        "enabled"
+    )
+    service = instance if instance_in_use else plain
+    # The path may contain spaces. It ends at the next option, or at systemctl's " ;".
+    config_option = re.search(r" (?:-c |--config[ =])(/.*?)(?= -| ;)", service["ExecStart"])
+    if config_option and Path(config_option[1]).resolve() == path.resolve():
+        return service.name
+    return None
 
 
 def own_user() -> str:
@@ -98,13 +105,17 @@ def _interpreter(service: Unit) -> str:
     return python if os.path.exists(python) else sys.executable
 
 
-def _report(done: CompletedProcess[str], user: str) -> Rehearsal:
+def _report(process: CompletedProcess[str], user: str) -> Rehearsal:
+    """Parse the output of `flip.service_check`; if there is none, report why as a problem."""
     try:
-        return msgspec.json.decode(done.stdout, type=Rehearsal)
+        return msgspec.json.decode(process.stdout, type=Rehearsal)
     except msgspec.DecodeError:
-        last = done.stderr.strip().rpartition("\n")[2] or "see the system's journal"
-        return _unable(user, f"{done.args[0]} ended with status {done.returncode}: {last}")
+        last_line = process.stderr.strip().rpartition("\n")[2] or "see the system's journal"
+        return _unable(
+            user, f"{process.args[0]} ended with status {process.returncode}: {last_line}"
+        )
 
 
 def _unable(user: str, reason: str) -> Rehearsal:
+    """Return the result of a rehearsal that could not run."""
     return Rehearsal((Problem("", reason),), (), user)

@@ -29,43 +29,57 @@ def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str
             problems.append(f'{name} is flip\'s own unit; remove it from "units"')
         else:
             verbs[_general(unit["Id"], name)] = CONTROL
-            triggered = [_general(one, name) for one in unit.names("Triggers")]
+            triggered = [_general(service, name) for service in unit.names("Triggers")]
             if unit["Accept"] == "yes":  # one instance per connection
                 triggered = [f"{unit['Id'].partition('@')[0].removesuffix('.socket')}@.service"]
-            for one in triggered:
-                verbs.setdefault(one, STOP)
+            for service in triggered:
+                verbs.setdefault(service, STOP)
     return verbs, problems
 
 
 def _general(name: str, origin: str) -> str:
-    """Return the template of an instance that stands for all those of the template `origin`."""
+    """Return a unit's name for the polkit rule.
+
+    :param origin: the configured unit from which `name` was found. If that is a template, `name`
+        may be the placeholder instance `ANY_INSTANCE`, and its template is returned.
+    """
     return name.replace(f"@{ANY_INSTANCE}.", "@.") if is_template(origin) else name
 
 
 def loaded(systemd: Systemd, names: Iterable[str]) -> list[str]:
     """Return the units that are installed, valid and not masked."""
     units = systemd.show(names, "LoadState")
-    return [name for name, one in units.items() if one["LoadState"] == "loaded"]
+    return [name for name, unit in units.items() if unit["LoadState"] == "loaded"]
 
 
 def running(systemd: Systemd, names: Collection[str]) -> list[str]:
     """Return the units that have not stopped, and the templates with such an instance."""
     units = systemd.show(names, STATE, instances=True)
-    found = {name for name, unit in units.items() if not unit.stopped}
-    templates = {re.sub(r"@.*\.", "@.", name) for name in found}
-    return sorted((found | templates).intersection(names))
+    unstopped = {name for name, unit in units.items() if not unit.stopped}
+    templates = {re.sub(r"@.*\.", "@.", name) for name in unstopped}
+    return sorted((unstopped | templates).intersection(names))
 
 
 def after_flip(systemd: Systemd, names: Iterable[str]) -> frozenset[str]:
     """Return the units that are ordered after flip, directly or through others."""
     names = list(names)
-    earlier = dict[str, list[str]]()
+    predecessors = _predecessors(systemd, names)
+    late = set(AFTER_FLIP)
+    while True:
+        undecided = predecessors.keys() - late
+        newly_late = {name for name in undecided if not late.isdisjoint(predecessors[name])}
+        if not newly_late:
+            return frozenset(late.intersection(names))
+        late |= newly_late
+
+
+def _predecessors(systemd: Systemd, names: Iterable[str]) -> dict[str, list[str]]:
+    """Return the After= list of these units and of all earlier ones, up to `AFTER_FLIP`."""
+    predecessors: dict[str, list[str]] = {}
     pending = set(names)
     while pending:
-        found = {name: one.names("After") for name, one in systemd.show(pending, "After").items()}
-        earlier |= found
-        pending = {one for units in found.values() for one in units} - earlier.keys() - AFTER_FLIP
-    late = set(AFTER_FLIP)
-    while more := {name for name in earlier.keys() - late if not late.isdisjoint(earlier[name])}:
-        late |= more
-    return frozenset(late.intersection(names))
+        lists = {name: unit.names("After") for name, unit in systemd.show(pending, "After").items()}
+        predecessors |= lists
+        mentioned = {name for earlier in lists.values() for name in earlier}
+        pending = mentioned - predecessors.keys() - AFTER_FLIP
+    return predecessors

@@ -20,8 +20,10 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     try:
         units = systemd.show(names, f"{STATE},{RESTART_RULES},NRestarts", instances=True)
         faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
-        for system in systems if permissions else ():
-            faults |= _denials(systemd, system, [one for one in system.units if one not in faults])
+        if permissions:
+            for system in systems:
+                faultless = [name for name in system.units if name not in faults]
+                faults |= _denials(systemd, system, faultless)
     except SystemdUnavailable as error:
         remedy = 'Check systemd and D-Bus; without them, replace "units" with hooks'
         fault = UnitFault(f"systemd cannot be queried: {error.details}", remedy)
@@ -39,22 +41,25 @@ def _restarting(units: dict[str, Unit]) -> dict[str, RestartingUnit]:
 
 
 def _load_fault(unit: Unit) -> UnitFault | None:
+    """Return the fault of a unit that systemd cannot load, or None."""
     name = unit.name
-    word = shlex.quote(unit.name)
+    quoted = shlex.quote(unit.name)
     match unit["LoadState"]:
         case "loaded":
             return None
         case "not-found":
-            remedy = f"Install it, and run as root: systemctl daemon-reload; flip allow {word}"
+            remedy = f"Install it, and run as root: systemctl daemon-reload; flip allow {quoted}"
             return UnitFault(f"{name} is not installed", remedy, absent=True)
         case "masked":
             return UnitFault(
-                f"{name} is masked", f"Run as root: systemctl unmask {word}", absent=True
+                f"{name} is masked", f"Run as root: systemctl unmask {quoted}", absent=True
             )
-    return UnitFault(f"{name} is invalid", f"See: systemd-analyze verify {word}", absent=True)
+    return UnitFault(f"{name} is invalid", f"See: systemd-analyze verify {quoted}", absent=True)
 
 
 def _denials(systemd: Systemd, system: System, names: list[str]) -> Iterator[tuple[str, UnitFault]]:
+    """Yield each unit that flip's user may not control, with a fault that names all of them."""
+
     def allowed(name: str) -> bool:
         instances = (instance(name, datum) for datum in system.data)
         return systemd.may_control(name) or (

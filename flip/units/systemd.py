@@ -12,7 +12,7 @@ from flip.subprocesses import run_command
 from flip.unit_names import instance, is_template
 
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
-MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
+MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")  # bus name, object path
 DENIED = ("access denied", "permission denied", "interactive authentication", "polkit")
 
 
@@ -44,8 +44,8 @@ class Systemd(NamedTuple):
         sections = output.strip().split("\n\n")
         if status or len(sections) < len(names):
             raise SystemdUnavailable(first_line(error))
-        ids = (Unit("", section)["Id"] for section in sections[len(names) :])
-        named = zip((*names, *ids), sections, strict=True)
+        instance_names = (Unit("", section)["Id"] for section in sections[len(names) :])
+        named = zip((*names, *instance_names), sections, strict=True)
         return {name: Unit(name, section) for name, section in named}
 
     def may_control(self, name: str) -> bool:
@@ -78,8 +78,12 @@ class Systemd(NamedTuple):
     def adopt(self, scope: str, description: str, pids: Collection[int]) -> None:
         """Move processes out of their units into a new scope, and wait until they are there."""
         method = (*MANAGER, f"{MANAGER[0]}.Manager", "StartTransientUnit", "ssa(sv)a(sa(sv))")
+        # busctl takes an array as its length and its elements, and a variant as its type and value.
         members = ("PIDs", "au", str(len(pids)), *map(str, pids))
-        arguments = (scope, "fail", "2", "Description", "s", description, *members, "0")
+        properties = ("2", "Description", "s", description, *members)
+        job_mode = "fail"
+        no_auxiliary_units = "0"
+        arguments = (scope, job_mode, *properties, no_auxiliary_units)
         status, _, error = self._run(("busctl", "call", *method, *arguments))
         if status:
             raise SystemdUnavailable(first_line(error))
@@ -93,6 +97,7 @@ class Systemd(NamedTuple):
         return self._replace(user=service["User"] or None)
 
     def _run(self, command: tuple[str, ...], user: str | None = None) -> tuple[int, str, str]:
+        """Run a command, and return its exit status, standard output and standard error."""
         environ = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"}
         try:
             result = run_command(
