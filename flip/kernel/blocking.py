@@ -1,4 +1,8 @@
-"""Blocking netlink requests, for one-shot programs that run without a reactor."""
+"""Blocking netlink requests, for one-shot programs that run without a reactor.
+
+The hooks and the commands use them. The daemon uses `flip.kernel.netlink.exchange` instead, except
+for `outgoing`. In this package, an interface's `number` is its index.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +76,7 @@ class BlockingRequests:
         :raises AddressError: netlink I/O fails, or the kernel rejects the dump.
         """
         for _ in range(ATTEMPTS):
-            answer = Listing(self._next(), read)
+            answer = Listing(self._next_sequence(), read)
             self._finish(answer, frame(request, answer.sequence))
             if answer.refused.errno:
                 raise AddressError(f"Netlink dump failed: {answer.refused}.", answer.refused.errno)
@@ -82,11 +86,13 @@ class BlockingRequests:
 
     def execute(self, requests: Sequence[Request]) -> list[RequestResult]:
         """Execute requests in order, and return the result of each."""
-        ended: dict[int, RequestResult] = {}
-        batch = Batch({self._next(): at for at in range(len(requests))}, ended)
-        data = [frame(requests[at], number) for number, at in batch.awaited.items()]
+        results: dict[int, RequestResult] = {}
+        batch = Batch(
+            {self._next_sequence(): position for position in range(len(requests))}, results
+        )
+        data = [frame(requests[position], sequence) for sequence, position in batch.awaited.items()]
         self._finish(batch, b"".join(data))
-        return [ended[at] for at in range(len(requests))]
+        return [results[position] for position in range(len(requests))]
 
     def around(self, link: LinkMessage, ip: str) -> Table:
         """Return a table with an interface and every assignment of one IP address.
@@ -99,9 +105,8 @@ class BlockingRequests:
             lambda entry: read_new_address(entry) if packed in bytes(entry.payload) else None,
         )
         on_other_links = any(entry.number != link.number for entry in addresses)
-        return table_of(
-            self.listing(all_links(), read_new_link) if on_other_links else [link], addresses
-        )
+        links = self.listing(all_links(), read_new_link) if on_other_links else [link]
+        return table_of(links, addresses)
 
     def change(self, change: AddAddress | RemoveAddress, link: LinkMessage) -> RequestResult:
         """Add or remove an address as the daemon does, without harm to the host's routes.
@@ -112,7 +117,7 @@ class BlockingRequests:
         table = self.around(link, address.ip)
         if table.subnet_routes.owns(link.number, address):
             table = table_of([link], self.listing(all_addresses(), read_new_address))
-        saved = []
+        saved = []  # the routes that Linux deletes with an interface's last IPv4 address
         if emptied([change], table) and not self._has_other(link, address.ip):
             saved = self.listing(routes_through(link.number), partial(read_route, link.number))
         planned = plan(change, table, answers_for_host)
@@ -124,12 +129,13 @@ class BlockingRequests:
         packed = pack(ip)
 
         def is_other(entry: Message) -> bool:
-            number = unpack(ADDRESS_HEADER, entry.payload)[-1]
+            _family, _prefix, _flags, _scope, number = unpack(ADDRESS_HEADER, entry.payload)
             return number == link.number and packed not in bytes(entry.payload)
 
         return any(self.listing(all_addresses(socket.AF_INET), is_other))
 
     def _finish(self, query: NetlinkQuery, data: bytes) -> None:
+        """Send the requests of a query, and read replies until it is complete."""
         try:
             if data:
                 self._sock.send(data)
@@ -139,7 +145,7 @@ class BlockingRequests:
         except (OSError, MalformedMessage) as error:
             raise _netlink_error(error) from error
 
-    def _next(self) -> int:
+    def _next_sequence(self) -> int:
         self._sequence += 1
         return self._sequence
 
@@ -166,13 +172,13 @@ def outgoing(sockets: Sockets, ip: str) -> int | None:
 
 
 def _interface(message: Message) -> int | None:
-    found = route_attributes(message)
-    return NUMBER.unpack(found[INTERFACE])[0] if INTERFACE in found else None
+    fields = route_attributes(message)
+    return NUMBER.unpack(fields[INTERFACE])[0] if INTERFACE in fields else None
 
 
 def table_of(links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> Table:
     """Build a static table from dumps, for callers that receive no notifications."""
-    table = Table(lambda: 0.0, lambda what: None)
+    table = Table(now=lambda: 0.0, touched=lambda _: None)
     table.replace(links, addresses)
     return table
 

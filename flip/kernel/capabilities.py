@@ -42,13 +42,13 @@ def missing() -> tuple[str, ...]:
             bits = effective(file.read())
     except (OSError, ValueError):
         bits = 0
-    return tuple(name for name, bit in NEEDED.items() if not bits >> bit & 1)
+    return tuple(name for name, bit in NEEDED.items() if not bits & (1 << bit))
 
 
 def marks(release: str = os.uname().release) -> bool:
     """Return whether this kernel records who added an address (IFA_PROTO, since Linux 5.18)."""
-    found = re.match(r"(\d+)\.(\d+)", release)
-    return found is not None and (int(found[1]), int(found[2])) >= (5, 18)
+    version = re.match(r"(\d+)\.(\d+)", release)
+    return version is not None and (int(version[1]), int(version[2])) >= (5, 18)
 
 
 def problem(lacking: Iterable[str]) -> str | None:
@@ -90,6 +90,7 @@ def _reason(address: Address, result: RequestResult) -> str:
         case errno.EPERM:
             return f"CAP_NET_ADMIN is missing: {CAPABILITIES}"
         case errno.EACCES if address.version == 6:
+            # flip creates a macvlan with the settings of "default".
             conf = "default" if is_macvlan(name) else name
             remedy = sysctl_command(conf, "disable_ipv6", 0, version=6)
             return f"IPv6 is disabled on {name} ({remedy})"

@@ -35,6 +35,8 @@ class ConnectionResetter:
     address therefore stops receiving first: without its route in the "local" table it can still be
     the source of the resets. An address stuck in that state would go unnoticed, so it also gets a
     short valid lifetime, and expires if this process never removes it.
+
+    :param pace: lets the event loop run between two rounds of resets.
     """
 
     def __init__(
@@ -54,15 +56,13 @@ class ConnectionResetter:
 
         :raises AddressError: netlink is unavailable.
         """
-        leaving = [] if isinstance(changes, Renewal) else self._leaving(changes)
+        leaving = self._leaving(changes)
         ips = [address.ip for address in leaving]
         deadline = self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
-        links = {(one.ip, self._table.links[one.interface].number) for one in leaving}
+        places = {(address.ip, self._table.links[address.interface].number) for address in leaving}
         while listed := self._connections.to(ips, handled):
-            connections = [
-                one for one in listed if not _is_bound(one.ip) or (one.ip, one.number) in links
-            ]
+            connections = _on_leaving_links(listed, places)
             connected = {connection.ip for connection in connections}
             if handled and self._table.now() >= deadline:
                 _log.warn(
@@ -82,35 +82,40 @@ class ConnectionResetter:
     async def _stop_receiving(self, addresses: Sequence[Address]) -> None:
         table = self._table
         stopping = [
-            one for one in addresses if one in table.addresses and one not in table.not_receiving
+            address
+            for address in addresses
+            if address in table.addresses and address not in table.not_receiving
         ]
         table.not_receiving.update(stopping)
         batch: set[Hashable] = set()
         requests = [
-            one for address in stopping for one in self._stop_receiving_requests(address, batch)
+            request
+            for address in stopping
+            for request in self._stop_receiving_requests(address, batch)
         ]
         await self._exchange.execute_all(requests)
 
     def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
         """Return the addresses to reset: those present, whose connections no other one serves."""
+        if isinstance(changes, Renewal):
+            return []
         removed = {change.address for change in changes if isinstance(change, RemoveAddress)}
         if not removed:
             return []
-        added = {change.address.ip for change in changes if isinstance(change, AddAddress)}
-        return [
-            change.address
-            for change in changes
-            if isinstance(change, RemoveAddress)
-            and change.resets
-            and change.address in self._table.addresses
-            and (
-                _is_bound(change.address.ip)
-                or (
-                    change.address.ip not in added
-                    and removed.issuperset(self._table.places(change.address.ip))
-                )
-            )
-        ]
+        added_ips = {change.address.ip for change in changes if isinstance(change, AddAddress)}
+        table = self._table
+        leaving = []
+        for change in changes:
+            if not (isinstance(change, RemoveAddress) and change.resets):
+                continue
+            address = change.address
+            if address not in table.addresses:
+                continue
+            # The connections to an unbound IP survive as long as this host has it anywhere.
+            ip = address.ip
+            if _is_bound(ip) or (ip not in added_ips and removed.issuperset(table.places(ip))):
+                leaving.append(address)
+        return leaving
 
     def _stop_receiving_requests(self, address: Address, batch: set[Hashable]) -> list[Request]:
         """Return the requests that stop an address from receiving packets."""
@@ -123,8 +128,22 @@ class ConnectionResetter:
         )
         anchor = self._table.anchors(link.number, address.ip, address.prefix)[0]
         before, after = routing(address, LAST, self._table, batch)
-        ending = new_address(address, link.number, LAST, None, anchor=anchor)
-        return [*before, ending, *after, Request(DELETE_ROUTE, ACK, route)]
+        short_lifetime = new_address(address, link.number, LAST, None, anchor=anchor)
+        return [*before, short_lifetime, *after, Request(DELETE_ROUTE, ACK, route)]
+
+
+def _on_leaving_links(
+    connections: Sequence[TcpConnection], places: set[tuple[str, int]]
+) -> list[TcpConnection]:
+    """Omit the connections to a link-local IP that are on a different link than its address.
+
+    :param places: the IP and the interface index of each address that is being removed.
+    """
+    return [
+        connection
+        for connection in connections
+        if not _is_bound(connection.ip) or (connection.ip, connection.number) in places
+    ]
 
 
 def _is_bound(ip: str) -> bool:

@@ -41,14 +41,15 @@ CLOSED = {0, errno.ENOENT, errno.ESTALE}  # results that leave no connection to 
 # matters because the kernel takes 2 to 4 ms to scan its socket table.
 DESCRIBE = 18
 DESTROY = 21
-WANTED = struct.Struct("=4x48xII")  # any family and identity; states
-ABOUT = struct.Struct("=BB6x48s")  # family, protocol, identity
-DESCRIBED = struct.Struct("=BxBx48s")  # family, timer, identity
+WANTED = struct.Struct("=4x48xII")  # inet_diag_req: any family and identity; states, tables
+ABOUT = struct.Struct("=BB6x48s")  # inet_diag_req_v2: family, protocol, identity
+DESCRIBED = struct.Struct("=BxBx48s")  # inet_diag_msg: family, timer, identity
 NO_SOCKET = bytes(48)  # an identity with port 0
 # The timer of what remains of a closed socket, also in FIN_WAIT2. Destroying that sends no reset,
 # and fails with EOPNOTSUPP before Linux 6.0.
 TIME_WAIT = 3
-OWN_ADDRESS = slice(4, 20)  # within an identity: ports, addresses, interface, cookie
+# Parts of an identity (inet_diag_sockid): two ports, two addresses, the interface and a cookie.
+OWN_ADDRESS = slice(4, 20)
 INTERFACE = slice(36, 40)
 MAPPED = bytes(10) + b"\xff\xff"  # prefix of an IPv4-mapped address on a dual-stack socket
 # States in which a reset notifies the remote end: ESTABLISHED, SYN_RECV, FIN_WAIT1, FIN_WAIT2 and
@@ -57,10 +58,10 @@ STATES = 1 << 1 | 1 << 3 | 1 << 4 | 1 << 5 | 1 << 8
 
 # The kernel filters sockets with a bytecode program.
 PROGRAM = 1  # INET_DIAG_REQ_BYTECODE
-STEP = struct.Struct("=BBH")  # opcode, jump offset if true, jump offset if false
-JUMP = 1
-OWN_ADDRESS_IS = 7
-HOST = struct.Struct("=BBxxi")  # family, prefix length, port; the address follows
+STEP = struct.Struct("=BBH")  # inet_diag_bc_op: opcode, jump offsets if true and if false
+JUMP = 1  # INET_DIAG_BC_JMP
+OWN_ADDRESS_IS = 7  # INET_DIAG_BC_S_COND
+HOST = struct.Struct("=BBxxi")  # inet_diag_hostcond: family, prefix length, port; then the address
 ANY_PORT = -1
 
 _log = Logger()
@@ -101,22 +102,23 @@ class TcpConnections:
 
         :param skipped: connections that must not take the place of others, although they remain.
         """
-        found: list[TcpConnection] = []
-        for at in range(0, len(ips), TOGETHER):
-            if self._supported and len(found) < MOST:
-                program = attribute(PROGRAM, matching(ips[at : at + TOGETHER]))
+        connections: list[TcpConnection] = []
+        for start in range(0, len(ips), TOGETHER):
+            if self._supported and len(connections) < MOST:
+                program = attribute(PROGRAM, matching(ips[start : start + TOGETHER]))
                 request = Request(DESCRIBE, DUMP, WANTED.pack(STATES, 0) + program)
-                found += self._dump(request, skipped)
-        return found[:MOST]
+                connections += self._dump(request, skipped)
+        return connections[:MOST]
 
     def reset(self, connections: Sequence[TcpConnection]) -> None:
         """Close connections, and send a TCP reset to each remote end."""
         refused = self._destroy(connections)
         if refused is not None:
-            # The error may concern one socket only. That for a socket which does not exist cannot.
-            general = self._destroy([TcpConnection("", socket.AF_INET, NO_SOCKET)])
-            self._supported = general is None or general.errno not in UNABLE
-            self._warn(general or refused)
+            # The error may concern only that socket. An error for a socket that does not exist
+            # must be a general one, and so shows whether the kernel supports resets at all.
+            general_error = self._destroy([TcpConnection("", socket.AF_INET, NO_SOCKET)])
+            self._supported = general_error is None or general_error.errno not in UNABLE
+            self._warn(general_error or refused)
 
     def _destroy(self, connections: Sequence[TcpConnection]) -> RequestResult | None:
         """Destroy sockets, and return the first error; an error does not affect the others."""
@@ -127,7 +129,7 @@ class TcpConnections:
         try:
             with closing(self._opened()) as sock:
                 sock.send(b"".join(requests))
-                while True:  # the kernel does not acknowledge successful resets
+                while True:  # successes are not acknowledged, so EAGAIN ends this loop
                     for answer in split(memoryview(sock.recv(LARGEST))):
                         if answer.kind == ERROR and read_result(answer).errno not in CLOSED:
                             return read_result(answer)
@@ -136,7 +138,13 @@ class TcpConnections:
             return None if result.errno in (errno.EAGAIN, errno.ENOBUFS) else result
 
     def _dump(self, request: Request, skipped: Container[TcpConnection]) -> list[TcpConnection]:
-        listing = Listing(1, lambda message: None if (one := read(message)) in skipped else one)
+        """Read a dump until it ends or has yielded `MOST` connections that are not skipped."""
+
+        def read_unless_skipped(message: Message) -> TcpConnection | None:
+            connection = read(message)
+            return None if connection in skipped else connection
+
+        listing = Listing(1, read_unless_skipped)
         try:
             with closing(self._opened()) as sock:
                 sock.send(frame(request, listing.sequence))
@@ -174,8 +182,8 @@ def matching(ips: Sequence[str]) -> bytes:
         size = STEP.size + len(host)
         # On a match, jump to the end, which accepts the socket. Otherwise continue with the next
         # address, or jump past the end, which rejects the socket.
-        end = STEP.pack(JUMP, STEP.size, STEP.size + len(program)) if program else b""
-        program = STEP.pack(OWN_ADDRESS_IS, size, size + STEP.size) + host + end + program
+        jump_to_end = STEP.pack(JUMP, STEP.size, STEP.size + len(program)) if program else b""
+        program = STEP.pack(OWN_ADDRESS_IS, size, size + STEP.size) + host + jump_to_end + program
     return program
 
 

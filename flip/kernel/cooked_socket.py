@@ -10,7 +10,9 @@ import os
 import socket
 import struct
 
-ADDRESS = struct.Struct("=HHiHBB")  # sockaddr_ll without the trailing hardware address
+# sockaddr_ll without the trailing hardware address: family, protocol, interface index, hardware
+# type, packet type, address length.
+ADDRESS = struct.Struct("=HHiHBB")
 
 
 def send(sock: int, interface: str, destination: bytes, ethertype: int, payload: bytes) -> None:
@@ -21,9 +23,9 @@ def send(sock: int, interface: str, destination: bytes, ethertype: int, payload:
     :raises OSError: the interface is missing or down, or the transmit queue is full.
     """
     number = socket.if_nametoindex(interface)
-    kind = socket.htons(ethertype)
-    address = ADDRESS.pack(socket.AF_PACKET, kind, number, 0, 0, len(destination)) + destination
-    address = address.ljust(ADDRESS.size + 8, b"\0")
+    protocol = socket.htons(ethertype)
+    address = ADDRESS.pack(socket.AF_PACKET, protocol, number, 0, 0, len(destination)) + destination
+    address = address.ljust(ADDRESS.size + 8, b"\0")  # sll_addr has at least 8 bytes
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.sendto(sock, payload, len(payload), 0, address, len(address)) < 0:
         error = ctypes.get_errno()

@@ -1,9 +1,12 @@
-"""The rule for the host settings that decide whether VIPs answer. Pure.
+"""Pure rules for the sysctls that decide whether VIPs answer ARP and neighbour discovery.
 
-It gives the settings that a macvlan and its parent need, or the setting that is in the way. Linux
-combines an interface's IPv4 setting with that of "all": it uses the greater of two numbers, and
-either of two switches. flip changes neither "all" nor "default", which concern the whole host, and
-netlink cannot change IPv6 settings.
+`for_macvlan` and `for_parent` give the settings that flip makes for a virtual MAC. The other
+functions explain a setting that flip cannot correct: an *obstacle* keeps VIPs from working, and
+under a *flaw* they work, but not as configured.
+
+Linux combines an interface's IPv4 setting with that of "all": it uses the greater of two numbers,
+and either of two switches. flip changes neither "all" nor "default", which concern the whole host,
+and netlink cannot change IPv6 settings.
 """
 
 from __future__ import annotations
@@ -17,7 +20,10 @@ from flip.kernel.interface import Address, InterfaceVips, Link, Macvlan
 # Returns a sysctl, given the IP version, the interface and the name; None if it does not exist.
 Sysctls = Callable[[int, str, str], int | None]
 
-OWN, OWN_SUBNET, NEVER = 1, 2, 8  # arp_ignore: any other value answers for other interfaces too
+# Values of arp_ignore. With any other, an interface also answers for the addresses of others.
+OWN = 1  # answer only for the interface's own addresses
+OWN_SUBNET = 2  # and only if the sender is in the address's subnet
+NEVER = 8
 LOOSE = 2  # rp_filter
 BEST_SOURCE = 2  # arp_announce
 NO_PROXY = -1  # medium_id
@@ -49,9 +55,14 @@ def for_macvlan(read: Sysctls, parent: str, addresses: Collection[Address]) -> d
     """Return the IPv4 settings that a macvlan with these addresses must have."""
     inherited = {name: value for name in INHERITED if (value := read(4, parent, name)) is not None}
     # The route back to a client leads through the parent, so strict filtering would drop it all.
-    filters = any(read(4, one, "rp_filter") != 0 for one in ("all", parent))
-    settings = {**inherited, **MACVLAN, "rp_filter": LOOSE if filters else 0, "arp_announce": 0}
-    if any(one.version == 4 and one.prefix < 32 for one in addresses):
+    filters_paths = any(read(4, interface, "rp_filter") != 0 for interface in ("all", parent))
+    settings = {
+        **inherited,
+        **MACVLAN,
+        "rp_filter": LOOSE if filters_paths else 0,
+        "arp_announce": 0,
+    }
+    if any(address.version == 4 and address.prefix < 32 for address in addresses):
         # Only now does it have an address that Linux prefers to the host's own in ARP requests.
         settings |= {"arp_announce": BEST_SOURCE, "promote_secondaries": 1}
     return settings
@@ -67,7 +78,7 @@ def for_parent(read: Sysctls, parent: str, number: int) -> dict[str, int]:
         changes["arp_ignore"] = OWN
     if read(4, parent, "arp_announce") != BEST_SOURCE:
         changes["arp_announce"] = BEST_SOURCE
-    if _greater(read, parent, "proxy_arp") and not read(4, parent, "medium_id"):
+    if _effective(read, parent, "proxy_arp") and not read(4, parent, "medium_id"):
         changes["medium_id"] = MEDIA + number  # or it proxies a subnet that only the macvlan has
     return changes
 
@@ -80,13 +91,19 @@ def obstacle(
     :param link: the interface that the configuration names.
     :param present: the addresses of this host.
     """
-    own = (one for one in present if one.interface == link.name)
-    found = None
-    if vips.macvlan is not None and not link.announces:
-        found = _of_silent_parent(vips, own)
-    elif 4 in vips.versions and link.announces:
-        found = (_of_arp if vips.macvlan is None else _of_virtual_arp)(read, vips, own)
-    return found or (_of_ipv6(read, vips) if 6 in vips.versions else None)
+    own = (address for address in present if address.interface == link.name)
+    reason = None
+    if not link.announces:
+        if vips.macvlan is not None:
+            reason = _of_silent_parent(vips, own)
+    elif 4 in vips.versions:
+        if vips.macvlan is None:
+            reason = _of_arp(read, vips, own)
+        else:
+            reason = _of_virtual_arp(read, vips, own)
+    if reason is None and 6 in vips.versions:
+        return _of_ipv6(read, vips)
+    return reason
 
 
 def flaw(read: Sysctls, vips: InterfaceVips) -> str | None:
@@ -95,7 +112,7 @@ def flaw(read: Sysctls, vips: InterfaceVips) -> str | None:
         return None
     ignore = read(4, "all", "arp_ignore") or 0
     if _answers_for_all(ignore):
-        return _because("and the host's own answer ARP for each other", "arp_ignore", ignore)
+        return _blame_all("and the host's own answer ARP for each other", "arp_ignore", ignore)
     return None
 
 
@@ -105,17 +122,16 @@ def sharing_obstacle(read: Sysctls, vips: InterfaceVips, present: Iterable[Addre
     With arp_ignore 1, Linux answers only for an address in a subnet of the interface. A plain /32
     is its own subnet, but that of an anchored one is the anchor.
     """
-    singles = [one for one in vips.of(4) if one.prefix == 32]
+    singles = [address for address in vips.of(4) if address.prefix == 32]
     if vips.macvlan is not None:
         return "its VIPs would not answer ARP from a virtual MAC" if singles else None
-    if _greater(read, vips.interface, "arp_ignore") != OWN:
+    if _effective(read, vips.interface, "arp_ignore") != OWN:
         return None
-    own = (one for one in present if one.interface == vips.interface)
+    own = (address for address in present if address.interface == vips.interface)
     if len(_within(singles, own)) == len(singles):
         return None
-    name = _sysctl(
-        4, "all" if read(4, "all", "arp_ignore") == OWN else vips.interface, "arp_ignore"
-    )
+    where = "all" if read(4, "all", "arp_ignore") == OWN else vips.interface
+    name = _sysctl(4, where, "arp_ignore")
     return f"{name} is {OWN}, and a VIP is outside the subnets of {vips.interface}"
 
 
@@ -124,7 +140,7 @@ def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str |
 
     With arp_ignore 2, even a /32 answers if the interface has a subnet that contains it.
     """
-    if _greater(read, vips.interface, "arp_ignore") == NEVER:
+    if _effective(read, vips.interface, "arp_ignore") == NEVER:
         addresses = vips.of(4)
         if _within(addresses, [*addresses, *own]):
             where = "all" if read(4, "all", "arp_ignore") == NEVER else vips.interface
@@ -137,25 +153,29 @@ def _of_virtual_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) 
     """Judge VIPs on a macvlan. As without one, a /32 outside the link's subnets may be routed."""
     ignore = read(4, "all", "arp_ignore") or 0
     filters = read(4, "all", "arp_filter")
-    if _answers_for_all(_greater(read, vips.interface, "arp_ignore")) and _answers_for_all(ignore):
+    if _answers_for_all(_effective(read, vips.interface, "arp_ignore")) and _answers_for_all(
+        ignore
+    ):
         return None  # the parent answers if the macvlan does not; see `flaw`
     if ignore not in (OWN_SUBNET, NEVER) and not filters:
         return None
     addresses = vips.of(4)
-    of_parent = set(_within(addresses, own))
-    of_macvlan = set(_within(addresses, addresses))
-    if ignore == NEVER and (of_parent or of_macvlan):
-        return _because("does not answer ARP", "arp_ignore", ignore)
-    if ignore == OWN_SUBNET and of_parent - of_macvlan:
-        return _because("does not answer ARP for a /32", "arp_ignore", ignore)
-    if filters and of_parent:  # Linux answers only on the interface that routes to the client
-        return _because("does not answer ARP", "arp_filter", filters)
+    in_parent_subnets = set(_within(addresses, own))
+    in_vip_subnets = set(_within(addresses, addresses))
+    if ignore == NEVER and (in_parent_subnets or in_vip_subnets):
+        return _blame_all("does not answer ARP", "arp_ignore", ignore)
+    if ignore == OWN_SUBNET and in_parent_subnets - in_vip_subnets:
+        return _blame_all("does not answer ARP for a /32", "arp_ignore", ignore)
+    if (
+        filters and in_parent_subnets
+    ):  # Linux answers only on the interface that routes to the client
+        return _blame_all("does not answer ARP", "arp_filter", filters)
     return None
 
 
 def _of_silent_parent(vips: InterfaceVips, own: Iterable[Address]) -> str | None:
     """Judge VIPs on the macvlan of an interface without ARP, through which their replies leave."""
-    routed = (one for one in (*vips.of(4), *vips.of(6)) if not one.ip.startswith("fe80:"))
+    routed = (vip for vip in (*vips.of(4), *vips.of(6)) if not vip.ip.startswith("fe80:"))
     if _within(routed, own):
         return f"a virtual MAC cannot reply, because {vips.interface} has the flag NOARP"
     return None
@@ -166,11 +186,13 @@ def _answers_for_all(ignore: int) -> bool:
     return ignore > OWN_SUBNET and ignore != NEVER
 
 
-def _because(effect: str, name: str, value: int) -> str:
+def _blame_all(effect: str, name: str, value: int) -> str:
+    """Return a message that attributes an effect to an IPv4 setting of "all"."""
     return f"a virtual MAC {effect}, because {_sysctl(4, 'all', name)} is {value}"
 
 
 def _of_ipv6(read: Sysctls, vips: InterfaceVips) -> str | None:
+    """Return why IPv6 VIPs would not work on their interface or macvlan, or None."""
     name = vips.interface
     disabled = read(6, name, "disable_ipv6")
     if disabled is None and read(4, name, "forwarding") is not None:  # /proc/sys is not hidden
@@ -186,13 +208,24 @@ def _of_virtual_ipv6(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> st
     if read(6, "default", "disable_ipv6") and read(6, macvlan.name, "disable_ipv6") != 0:
         return f"IPv6 is disabled by {_sysctl(6, 'default', 'disable_ipv6')}"
     if read(6, parent, "disable_ipv6"):  # replies need a route through the macvlan then
-        routed = [one for one in vips.of(6) if not ip_address(one.ip).is_link_local]
+        routed = [vip for vip in vips.of(6) if not ip_address(vip.ip).is_link_local]
         if len(_within(routed, routed)) < len(routed):
             return f"IPv6 is disabled by {_sysctl(6, parent, 'disable_ipv6')}"
+    return _of_virtual_router(read, vips, macvlan)
+
+
+def _of_virtual_router(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> str | None:
+    """Judge link-local VIPs on a router, whose macvlan must forward like its parent.
+
+    Linux sets the router flag of a neighbour advertisement from the interface's own setting.
+    """
+    parent = macvlan.parent
     forwards = read(6, "all", "forwarding") or read(6, parent, "force_forwarding")
     conf = "default" if read(6, macvlan.name, "forwarding") is None else macvlan.name
-    demoted = forwards and read(6, parent, "forwarding") and read(6, conf, "forwarding") == 0
-    if demoted and any(ip_address(one.ip).is_link_local for one in vips.of(6)):
+    loses_router_flag = (
+        forwards and read(6, parent, "forwarding") and read(6, conf, "forwarding") == 0
+    )
+    if loses_router_flag and any(ip_address(vip.ip).is_link_local for vip in vips.of(6)):
         name = _sysctl(6, conf, "forwarding")
         return f"clients would not use a virtual MAC as their router, because {name} is 0"
     return None
@@ -202,12 +235,20 @@ def _sysctl(version: int, interface: str, name: str) -> str:
     return f"the sysctl {sysctl_name(interface, name, version=version)}"
 
 
-def _greater(read: Sysctls, interface: str, name: str) -> int:
-    return max(read(4, one, name) or 0 for one in ("all", interface))
+def _effective(read: Sysctls, interface: str, name: str) -> int:
+    """Return the IPv4 setting that Linux uses: the greater of an interface's and that of "all"."""
+    return max(read(4, conf, name) or 0 for conf in ("all", interface))
 
 
 def _within(addresses: Iterable[Address], others: Iterable[Address]) -> list[Address]:
     """Return the addresses that are in a subnet of one of the others."""
-    wide = (one for one in others if one.prefix < (32 if one.version == 4 else 128))
-    subnets = {ip_network((one.ip, one.prefix), strict=False) for one in wide}
-    return [one for one in addresses if any(ip_address(one.ip) in subnet for subnet in subnets)]
+    subnets = {
+        ip_network((other.ip, other.prefix), strict=False)
+        for other in others
+        if other.prefix < (32 if other.version == 4 else 128)
+    }
+    return [
+        address
+        for address in addresses
+        if any(ip_address(address.ip) in subnet for subnet in subnets)
+    ]

@@ -99,11 +99,11 @@ class InterfaceVips:
         self.interface = interface
         self.macvlan = macvlan
         self._addresses = tuple(addresses)
-        self.versions = frozenset(one.version for one in self._addresses)
+        self.versions = frozenset(address.version for address in self._addresses)
 
     def of(self, version: int) -> list[Address]:
         """Return the addresses of one IP version."""
-        return [one for one in self._addresses if one.version == version]
+        return [address for address in self._addresses if address.version == version]
 
 
 class AddAddress(NamedTuple):
@@ -162,7 +162,8 @@ class Renewal(Sequence[AddAddress]):
 
     def __init__(self, additions: Iterable[AddAddress]) -> None:
         self.additions = tuple(additions)
-        self.valid, self.by = self.additions[0].valid, self.additions[0].by
+        self.valid = self.additions[0].valid
+        self.by = self.additions[0].by
         self.packed: dict[int | None, object] = {}
 
     def __len__(self) -> int:
@@ -428,11 +429,11 @@ def is_copy(address: Address, interface: str, links: Mapping[str, Link]) -> bool
     """
     if address.interface == interface or not is_link_local(address.ip):
         return True
-    one = links.get(address.interface)
-    other = links.get(interface)
-    if one is None or other is None:
+    own_link = links.get(address.interface)
+    given_link = links.get(interface)
+    if own_link is None or given_link is None:
         return False
-    return (one.lower or one.number) == (other.lower or other.number)
+    return (own_link.lower or own_link.number) == (given_link.lower or given_link.number)
 
 
 def parent_of(interface: str, links: Mapping[str, Link]) -> str:
@@ -440,6 +441,7 @@ def parent_of(interface: str, links: Mapping[str, Link]) -> str:
     link = links.get(interface)
     if link is None or link.lower is None:
         return interface
+    # The name of a macvlan is a hash of its parent's name and its MAC address.
     return next((name for name in links if Macvlan(name, link.mac).name == interface), interface)
 
 

@@ -74,7 +74,8 @@ class LinuxKernel:
         self._sockets = sockets or HostSockets()
         self._missing = missing
         pace = TimeSlicer(reactor)
-        self._table = Table(reactor.seconds, lambda what: self._notifier.touched(what))
+        # The parts call each other, so lambdas refer to those that are created later.
+        self._table = Table(reactor.seconds, lambda subject: self._notifier.touched(subject))
         self._notifier = ChangeNotifier(reactor, pace, self._table.addresses, self._table.links)
         self._exchange = KernelRequests(
             reactor, pace, lambda: self._sockets.netlink(0), lambda: self._watch.mark_stale()
@@ -248,14 +249,15 @@ class LinuxKernel:
 
     async def _neighbours_on(self, interface: str) -> list[str]:
         links = self._table.links
-        family = {name: links[name].number for name in links if parent_of(name, links) == interface}
-        gateways = [
-            str(ip_address(gateway))
-            for name in family
-            for version in (4, 6)
-            for gateway in self._gateways.of(name, version, links[name])[0]
-        ]
-        return gateways + await cached_on(self._exchange, family.values())
+        indexes = {
+            name: links[name].number for name in links if parent_of(name, links) == interface
+        }
+        gateways: list[str] = []
+        for name in indexes:
+            for version in (4, 6):
+                packed_ips, _is_router = self._gateways.of(name, version, links[name])
+                gateways += (str(ip_address(packed)) for packed in packed_ips)
+        return gateways + await cached_on(self._exchange, indexes.values())
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Report when a neighbour claims or asks for one of these IPs."""
@@ -309,8 +311,11 @@ class LinuxKernel:
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         """Return the host setting that would keep VIPs from working, or None."""
         link = self._table.links.get(vips.interface)
-        found = link and obstacle(sysctl, vips, link, self._table.addresses)
-        return found or (vips.macvlan and self._macvlans.obstacle(vips.macvlan)) or None
+        if link is not None and (reason := obstacle(sysctl, vips, link, self._table.addresses)):
+            return reason
+        if vips.macvlan is None:
+            return None
+        return self._macvlans.obstacle(vips.macvlan) or None
 
     def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
         """Return why VIPs would not answer ARP if they had an anchor, or None."""

@@ -1,6 +1,7 @@
 """Predicts which addresses the kernel would reject or not answer for, without changing anything.
 
-A review cannot try them out: creating a macvlan changes the sysctls of its parent.
+The review of a configuration change cannot simply try the addresses out: creating a macvlan changes
+the sysctls of its parent.
 """
 
 from __future__ import annotations
@@ -21,25 +22,27 @@ def obstacles(
 
     :param ours: the IPs that flip removes before it adds them with a different prefix length.
     """
+    # By configured interface, macvlan and IP version.
     places: dict[tuple[str, Macvlan | None, int], list[Address]] = {}
     for addition in additions:
-        name = addition.address.interface if addition.macvlan is None else addition.macvlan.parent
-        places.setdefault((name, addition.macvlan, addition.address.version), []).append(
-            addition.address
-        )
-    found = {}
+        address = addition.address
+        macvlan = addition.macvlan
+        name = address.interface if macvlan is None else macvlan.parent
+        places.setdefault((name, macvlan, address.version), []).append(address)
+    reasons: dict[Address, str] = {}
     for (name, macvlan, _), addresses in places.items():
-        common = _of_interface(table, InterfaceVips(name, macvlan, addresses))
+        if common_reason := _of_interface(table, InterfaceVips(name, macvlan, addresses)):
+            reasons |= dict.fromkeys(addresses, common_reason)
+            continue
         for address in addresses:
-            existing = None if common or address.ip in ours else table.other_prefix(address)
+            existing = None if address.ip in ours else table.other_prefix(address)
             if existing is not None and not table.addresses[existing].marked:
-                found[address] = f"{address} conflicts with {existing}"
-            elif common:
-                found[address] = common
-    return found
+                reasons[address] = f"{address} conflicts with {existing}"
+    return reasons
 
 
 def _of_interface(table: Table, vips: InterfaceVips) -> str | None:
+    """Return why none of these VIPs would work on their interface, or None."""
     link = table.links.get(vips.interface)
     if link is None:
         return None
@@ -49,6 +52,7 @@ def _of_interface(table: Table, vips: InterfaceVips) -> str | None:
 
 
 def _of_macvlan(table: Table, macvlan: Macvlan) -> str | None:
+    """Return why a macvlan cannot be created on its parent, or None."""
     parent = table.links[macvlan.parent]
     link = table.links.get(macvlan.name)
     if link is not None:

@@ -96,18 +96,20 @@ class NetlinkReader(Reader):
             pass
 
     def _read_one(self) -> bool:
+        """Read one datagram; return False if the socket is empty."""
         try:
             size, sender = self.sock.recvfrom_into(self._buffer, LARGEST, socket.MSG_TRUNC)
         except BlockingIOError:
             return False
         except OSError as error:
-            if error.errno != errno.ENOBUFS:
+            if error.errno != errno.ENOBUFS:  # which means that the receive buffer has overflowed
                 raise
             self._lost()
             return True
-        if size > LARGEST:
+        sender_port = sender[0]
+        if size > LARGEST:  # truncated; MSG_TRUNC returns the original size
             self._lost()
-        elif sender[0] == 0:  # from the kernel, not from a process
+        elif sender_port == 0:  # from the kernel, not from a process
             self._received(self._buffer[:size])
         return True
 

@@ -40,11 +40,28 @@ RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; the kernel doubles it
 LARGEST = 256 * 1024  # bytes per datagram; the kernel's own limit is smaller
 
 # Classic BPF opcodes, for SO_ATTACH_FILTER.
-LOAD, EQUAL, GIVE = 0x20, 0x15, 0x06  # BPF_LD|W|ABS, BPF_JMP|JEQ|K, BPF_RET|K
-LOAD_HALF, LOAD_BYTE = 0x28, 0x30  # BPF_LD|H|ABS, BPF_LD|B|ABS
-ABOVE, AT_LEAST = 0x25, 0x35  # BPF_JMP|JGT|K, BPF_JMP|JGE|K
+LOAD = 0x20  # BPF_LD|W|ABS: load 4 bytes from the offset in the operand
+LOAD_HALF = 0x28  # BPF_LD|H|ABS
+LOAD_BYTE = 0x30  # BPF_LD|B|ABS
+EQUAL = 0x15  # BPF_JMP|JEQ|K: compare the loaded value with the operand
+ABOVE = 0x25  # BPF_JMP|JGT|K
+AT_LEAST = 0x35  # BPF_JMP|JGE|K
+GIVE = 0x06  # BPF_RET|K: end with the operand as the result
 WHOLE = 0xFFFFFFFF  # filter result: accept the whole packet
-Program = Sequence[tuple[int, int, int, int]]  # opcode, jumps if true and if false, operand
+# Each instruction is a struct sock_filter: the opcode, the instructions to skip if a comparison
+# is true, those to skip if it is false, and the operand.
+Program = Sequence[tuple[int, int, int, int]]
+_ACCEPT = (GIVE, 0, 0, WHOLE)
+_DROP = (GIVE, 0, 0, 0)
+
+# Offsets in an Ethernet frame with an ARP packet. The Ethernet header has 14 bytes.
+_DESTINATION_MAC = 0
+_ARP_SENDER_IP = 14 + 14
+_ARP_TARGET_IP = 14 + 24
+# Offsets in a netlink message. Its header, struct nlmsghdr, has 16 bytes.
+_MESSAGE_TYPE = 4
+_MESSAGE_SEQUENCE = 8
+_ROUTE_PROTOCOL = 16 + 5  # rtm_protocol in struct rtmsg
 
 
 class Sock(Protocol):
@@ -97,29 +114,29 @@ class HostSockets:
         return self._netlink(NETLINK_SOCK_DIAG, 0)
 
     def netfilter(self) -> socket.socket:
-        opened = self._netlink(NETLINK_NETFILTER, 0)
+        sock = self._netlink(NETLINK_NETFILTER, 0)
         with suppress(PermissionError):  # a transaction is a single datagram
-            opened.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, RECEIVE_BUFFER)
-        return opened
+            sock.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, RECEIVE_BUFFER)
+        return sock
 
     def _netlink(self, protocol: int, groups: int) -> socket.socket:
         if not hasattr(socket, "AF_NETLINK"):
             raise OSError(errno.EAFNOSUPPORT, "only Linux has netlink")
-        opened = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
+        sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol)
         try:
-            opened.setblocking(False)
-            _enlarge(opened)
-            opened.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
-            opened.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
+            sock.setblocking(False)
+            _enlarge(sock)
+            sock.setsockopt(SOL_NETLINK, NETLINK_EXT_ACK, 1)
+            sock.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
             with suppress(OSError):  # since Linux 4.20: the kernel filters route dumps
-                opened.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
+                sock.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
             if groups:
-                _ignore_renewals(opened)
-            opened.bind((0, groups))
+                _ignore_renewals(sock)
+            sock.bind((0, groups))
         except OSError:
-            opened.close()
+            sock.close()
             raise
-        return opened
+        return sock
 
     def packets(self) -> socket.socket:
         return self._sending(socket.SOCK_RAW)
@@ -128,27 +145,27 @@ class HostSockets:
         return self._sending(socket.SOCK_DGRAM)
 
     def _sending(self, kind: int) -> socket.socket:
-        opened = socket.socket(socket.AF_PACKET, kind, 0)
-        opened.setblocking(False)
-        opened.setsockopt(socket.SOL_SOCKET, SO_PRIORITY, INTERNETWORK_CONTROL)
-        return opened
+        sock = socket.socket(socket.AF_PACKET, kind, 0)
+        sock.setblocking(False)
+        sock.setsockopt(socket.SOL_SOCKET, SO_PRIORITY, INTERNETWORK_CONTROL)
+        return sock
 
     def arp(self) -> socket.socket:
         protocol = socket.htons(frames.ETHERTYPE_ARP)
-        opened = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, protocol)
-        opened.setblocking(False)
-        _enlarge(opened)
-        listen_to_arp(opened, False)
-        return opened
+        sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, protocol)
+        sock.setblocking(False)
+        _enlarge(sock)
+        listen_to_arp(sock, False)
+        return sock
 
     def advertisements(self) -> socket.socket:
-        opened = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
-        opened.setblocking(False)
-        _enlarge(opened)
-        listen_to_advertisements(opened, False)
-        opened.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
-        opened.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVHOPLIMIT, 1)
-        return opened
+        sock = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+        sock.setblocking(False)
+        _enlarge(sock)
+        listen_to_advertisements(sock, False)
+        sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
+        sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVHOPLIMIT, 1)
+        return sock
 
 
 class FrameSockets:
@@ -204,29 +221,43 @@ def listen_to_arp(
     :param probes: receive all ARP, even without a sender address.
     :param tokens: also receive the probes that carry a token.
     """
-    sender, target = 14 + 14, 14 + 24  # offsets of the IPv4 addresses, with the Ethernet header
-    accept = (GIVE, 0, 0, WHOLE)
-    drop = (GIVE, 0, 0, 0)
-    not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, 1, 0), drop]
-    if tokens:
-        # A load beyond the end of a frame drops it, which is right for any other probe.
-        with_token = [(LOAD, 0, 0, ARP_END), (EQUAL, 0, 1, int.from_bytes(MAGIC, "big")), accept]
-        not_a_probe = [(LOAD, 0, 0, sender), (EQUAL, 0, len(with_token) + 1, 0), *with_token, drop]
     if probes:
-        attach_filter(sock, [accept])
-        return
-    if listening or not ranges:
-        attach_filter(sock, [*not_a_probe, accept] if listening else [drop])
-        return
-    broadcast = [(LOAD, 0, 0, 0), (EQUAL, 1, 0, 0xFFFFFFFF), drop]
-    in_range = [
+        program: Program = [_ACCEPT]
+    elif listening:
+        program = [*_dropping_probes(except_tokens=tokens), _ACCEPT]
+    elif ranges:
+        program = _broadcasts_about(ranges, tokens=tokens)
+    else:
+        program = [_DROP]
+    attach_filter(sock, program)
+
+
+def _dropping_probes(*, except_tokens: bool) -> Program:
+    """Return instructions that decide on ARP probes, and leave the sender's IP loaded otherwise."""
+    for_probe = [_DROP]
+    if except_tokens:
+        # A load beyond the end of a frame drops it, which is right for any other probe.
+        magic = int.from_bytes(MAGIC, "big")
+        for_probe = [(LOAD, 0, 0, ARP_END), (EQUAL, 0, 1, magic), _ACCEPT, _DROP]
+    return [(LOAD, 0, 0, _ARP_SENDER_IP), (EQUAL, 0, len(for_probe), 0), *for_probe]
+
+
+def _broadcasts_about(ranges: Sequence[tuple[int, int]], *, tokens: bool) -> Program:
+    """Return a program that accepts ARP broadcasts whose sender or target is in a range."""
+    dropping_unicast = [(LOAD, 0, 0, _DESTINATION_MAC), (EQUAL, 1, 0, 0xFFFFFFFF), _DROP]
+    accepting_ranges = [
         instruction
         for low, high in ranges
-        for instruction in ((AT_LEAST, 0, 2, low), (ABOVE, 1, 0, high), accept)
+        for instruction in ((AT_LEAST, 0, 2, low), (ABOVE, 1, 0, high), _ACCEPT)
     ]
-    attach_filter(
-        sock, [*broadcast, *not_a_probe, *in_range, (LOAD, 0, 0, target), *in_range, drop]
-    )
+    return [
+        *dropping_unicast,
+        *_dropping_probes(except_tokens=tokens),
+        *accepting_ranges,
+        (LOAD, 0, 0, _ARP_TARGET_IP),
+        *accepting_ranges,
+        _DROP,
+    ]
 
 
 def _ignore_renewals(sock: Sock) -> None:
@@ -235,11 +266,8 @@ def _ignore_renewals(sock: Sock) -> None:
     A thousand addresses would cause a thousand datagrams per second. IPv6 notifications still
     arrive, because Linux does not set their sequence number.
     """
-    sequence = 8  # offset of the netlink sequence number; REPEATED is the same in either byte order
-    attach_filter(
-        sock,
-        [(LOAD, 0, 0, sequence), (EQUAL, 0, 1, REPEATED), (GIVE, 0, 0, 0), (GIVE, 0, 0, WHOLE)],
-    )
+    # BPF loads in network byte order, but REPEATED is the same in either.
+    attach_filter(sock, [(LOAD, 0, 0, _MESSAGE_SEQUENCE), (EQUAL, 0, 1, REPEATED), _DROP, _ACCEPT])
 
 
 def listen_to_routing(sock: Sock) -> None:
@@ -247,18 +275,18 @@ def listen_to_routing(sock: Sock) -> None:
 
     A router has hundreds of thousands of routes, and some that change all the time.
     """
-    kind, origin = 4, 16 + 5  # offsets of the message type and of a route's protocol
     wanted = (PROTOCOL, *HOST_PROTOCOLS)
+    # Each comparison that is true jumps to the last instruction.
     attach_filter(
         sock,
         [
-            (LOAD_HALF, 0, 0, kind),
+            (LOAD_HALF, 0, 0, _MESSAGE_TYPE),
             (EQUAL, len(wanted) + 3, 0, socket.htons(NEW_RULE)),
             (EQUAL, len(wanted) + 2, 0, socket.htons(DELETE_RULE)),
-            (LOAD_BYTE, 0, 0, origin),
+            (LOAD_BYTE, 0, 0, _ROUTE_PROTOCOL),
             *((EQUAL, len(wanted) - at, 0, protocol) for at, protocol in enumerate(wanted)),
-            (GIVE, 0, 0, 0),
-            (GIVE, 0, 0, WHOLE),
+            _DROP,
+            _ACCEPT,
         ],
     )
 
@@ -269,25 +297,29 @@ def assembled(program: Program) -> bytes:
 
 
 def attach_filter(sock: Sock, program: Program) -> None:
+    """Replace a socket's filter with a classic BPF program."""
     code = array("B", assembled(program))
-    pointer = struct.pack("@HP", len(program), code.buffer_info()[0])
-    sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, pointer)
+    code_address, _ = code.buffer_info()
+    sock_fprog = struct.pack("@HP", len(program), code_address)
+    sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, sock_fprog)
 
 
 def listen_to_advertisements(sock: Sock, listening: bool, *, solicitations: bool = False) -> None:
     """Filter an ICMPv6 socket to receive neighbour advertisements, solicitations, or nothing."""
-    blocked = [0xFFFFFFFF] * 8
+    blocked = [0xFFFFFFFF] * 8  # struct icmp6_filter: one bit for each of the 256 message types
     kinds = {
         frames.NEIGHBOUR_ADVERTISEMENT: listening,
         frames.NEIGHBOUR_SOLICITATION: solicitations,
     }
     for kind, wanted in kinds.items():
-        word, bit = divmod(kind, 32)
-        blocked[word] &= ~(wanted << bit)
+        if wanted:
+            word, bit = divmod(kind, 32)
+            blocked[word] &= ~(1 << bit)
     sock.setsockopt(socket.IPPROTO_ICMPV6, ICMPV6_FILTER, struct.pack("=8I", *blocked))
 
 
 def _enlarge(sock: socket.socket) -> None:
+    """Enlarge the receive buffer; only CAP_NET_ADMIN may exceed net.core.rmem_max."""
     try:
         sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, RECEIVE_BUFFER)
     except PermissionError:

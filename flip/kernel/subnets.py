@@ -1,11 +1,15 @@
-"""The subnets to which this host is attached, from which the interface of a VIP is detected."""
+"""The subnets to which this host is attached, from which the interface of a VIP is detected.
+
+A VIP without a configured interface goes to the one whose subnet contains it. An interface is
+*dead* if it is enabled but has no carrier. Linux keeps routing through it, so replies from a VIP on
+a different interface in the same subnet would be lost.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from itertools import islice
 
 from flip.errors import InterfaceUndetected
 from flip.kernel.interface import Address, Assigned, Link, parent_of
@@ -53,38 +57,63 @@ def subnets_of(
         count: Linux keeps routing through them, so replies from a different one would be lost.
     """
     own = attachments(addresses, links, vips)
-    attached = [links[name] for name in {one.interface for one in own}]
-    stuck = {one.name for one in attached if one.name in relied_on and one.enabled and not one.up}
-    unusable = {one.name for one in attached if one.port or not one.up} - stuck
-    present = (
-        one._replace(interface=parent_of(one.interface, links))
-        for one in addresses
-        if one.ip in vips
+    attached = [links[name] for name in {address.interface for address in own}]
+    dead = {link.number: link.name for link in attached if link.enabled and not link.up}
+    stuck = {name for name in dead.values() if name in relied_on}
+    unusable = {link.name for link in attached if link.port or not link.up} - stuck
+    present_vips = (
+        address._replace(interface=parent_of(address.interface, links))
+        for address in addresses
+        if address.ip in vips
     )
-    dead = {one.number: one.name for one in attached if one.enabled and not one.up}
+    diverted = _diverted(own, dead, addresses, outgoing) if dead else {}
+    return Subnets(own, unusable, stuck, present_vips, diverted)
+
+
+def _diverted(
+    own: Collection[Address],
+    dead: Mapping[int, str],
+    addresses: Iterable[Address],
+    outgoing: Callable[[str], int | None],
+) -> dict[Network, str | None]:
+    """Return `Subnets.diverted`, by asking Linux for the route to a neighbour in each subnet.
+
+    :param dead: the names of the dead interfaces, by index.
+    """
+    local_ips = {address.ip for address in addresses}
+    contested = _contested(own, dead.values())
     diverted = {}
-    for network, ip in _contested(
-        own, dead.values(), {one.ip for one in addresses} if dead else ()
-    ):
-        diverted[network] = dead.get(outgoing(ip) or 0)
-    return Subnets(own, unusable, stuck, present, diverted)
+    for network in contested:
+        if network.is_link_local:
+            continue
+        narrower = [other for other in contested if other.prefixlen > network.prefixlen]
+        neighbour = _neighbour_ip(network, local_ips, narrower)
+        if neighbour is not None:
+            diverted[network] = dead.get(outgoing(neighbour) or 0)
+    return diverted
 
 
-def _contested(
-    own: Collection[Address], dead: Collection[str], local: Container[str]
-) -> Iterator[tuple[Network, str]]:
-    """Yield each subnet that a dead interface shares with another, and a neighbour's address."""
-    found = {(one.interface, _network(one)) for one in own} if dead else set()
-    pairs = (
-        (one, other) for name, one in found if name in dead for at, other in found if at != name
-    )
-    shared = {net for pair in pairs if pair[0].overlaps(pair[1]) for net in pair}
-    for network in (one for one in shared if not one.is_link_local):
-        inner = [one for one in shared if one.prefixlen > network.prefixlen]
-        steps = range(1, min(network.num_addresses, SEARCHED))
-        ips = (network[at] for step in steps for at in (step, -1 - step))
-        free = (ip for ip in ips if str(ip) not in local and not any(ip in one for one in inner))
-        yield from ((network, str(ip)) for ip in islice(free, 1))
+def _contested(own: Collection[Address], dead: Collection[str]) -> set[Network]:
+    """Return both subnets of each overlap between a dead interface and a different one."""
+    attached = {(address.interface, _network(address)) for address in own}
+    contested: set[Network] = set()
+    for name, network in attached:
+        if name in dead:
+            for other_name, other_network in attached:
+                if other_name != name and network.overlaps(other_network):
+                    contested.update((network, other_network))
+    return contested
+
+
+def _neighbour_ip(
+    network: Network, local_ips: Container[str], narrower: Collection[Network]
+) -> str | None:
+    """Return an IP near either end of a subnet that is neither local nor in a narrower subnet."""
+    for distance in range(1, min(network.num_addresses, SEARCHED)):
+        for ip in (network[distance], network[-1 - distance]):
+            if str(ip) not in local_ips and not any(ip in subnet for subnet in narrower):
+                return str(ip)
+    return None
 
 
 def _network(address: Address) -> Network:
@@ -96,7 +125,7 @@ class Subnets:
 
     :ivar addresses: the result of `attachments`.
     :param unusable: the interfaces that count only if no other matches.
-    :param stuck: the interfaces that take precedence over all others.
+    :param stuck: the dead interfaces that are still relied on, and so take precedence.
     :param vips: the VIPs that are present, each on its configured or detected interface.
     :ivar diverted: for each subnet that overlaps on an interface without carrier and another, the
         one without carrier if Linux routes the subnet through it, and otherwise None.
@@ -113,16 +142,21 @@ class Subnets:
     ) -> None:
         self.diverted = diverted or {}
         self.addresses = frozenset(addresses)
-        self._unusable, self._stuck = frozenset(unusable), frozenset(stuck)
-        self._networks = {(one.interface, _network(one)) for one in self.addresses}
+        self._unusable = frozenset(unusable)
+        self._stuck = frozenset(stuck)
+        self._networks = {(address.interface, _network(address)) for address in self.addresses}
         counts = Counter(network for name, network in self._networks if name not in self._unusable)
-        self.shared = {one for one, count in counts.items() if count > 1 and not one.is_link_local}
-        self._in_use: set[Attachment] = {
-            (vip.interface, network)
-            for vip in (vips if self.shared else ())
-            for network in self.shared
-            if ip_address(vip.ip) in network
+        self.shared = {
+            network for network, count in counts.items() if count > 1 and not network.is_link_local
         }
+        self._in_use: set[Attachment] = set()  # the interfaces with VIPs in each shared subnet
+        if self.shared:
+            self._in_use = {
+                (vip.interface, network)
+                for vip in vips
+                for network in self.shared
+                if ip_address(vip.ip) in network
+            }
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Subnets) and vars(self) == vars(other)
@@ -143,26 +177,32 @@ class Subnets:
         :param members: IP addresses, optionally with a prefix length.
         :raises InterfaceUndetected: there is none, or several.
         """
-        found = {self._interface(member): member for member in members}
-        if len(found) > 1:
-            places = " and ".join(f"{member} on {name}" for name, member in found.items())
+        by_interface = {self._interface(member): member for member in members}
+        if len(by_interface) > 1:
+            places = " and ".join(f"{member} on {name}" for name, member in by_interface.items())
             raise InterfaceUndetected(f"a group needs one interface, but has {places}")
-        return next(iter(found))
+        return next(iter(by_interface))
 
     def _interface(self, member: str) -> str:
         ip = ip_address(member.partition("/")[0])
         matches = {(name, network) for name, network in self._networks if ip in network}
         if not matches:
             raise InterfaceUndetected(f"no interface has a subnet that contains {ip}")
-        usable = {one for one in matches if one[0] not in self._unusable}
-        narrowest = max((network for _, network in matches), key=lambda one: one.prefixlen)
+        usable = {(name, network) for name, network in matches if name not in self._unusable}
+        narrowest = max((network for _, network in matches), key=lambda network: network.prefixlen)
         if usable and (dead := self.diverted.get(narrowest)):
             return dead  # replies from a different interface would be lost
-        best = {one for one in usable if one[0] in self._stuck} or usable or matches
-        if len({network for _, network in best}) == 1:
-            best = best & self._in_use or best
+        best = self._preferred(matches, usable)
         names = sorted({name for name, _ in best})
         if len(names) > 1:
             problem = f"{' and '.join(names)} each have a subnet that contains {ip}"
             raise InterfaceUndetected(problem if usable else f"{problem}, but none is usable")
         return names[0]
+
+    def _preferred(self, matches: set[Attachment], usable: set[Attachment]) -> set[Attachment]:
+        """Prefer stuck interfaces, then usable ones, and within one subnet those with VIPs."""
+        stuck = {(name, network) for name, network in usable if name in self._stuck}
+        best = stuck or usable or matches
+        in_one_subnet = len({network for _, network in best}) == 1
+        with_vips = best & self._in_use
+        return with_vips if in_one_subnet and with_vips else best

@@ -1,4 +1,9 @@
-"""Applies address changes in batches, and records them in the address table."""
+"""Applies address changes in batches, and records them in the address table.
+
+Each change is translated into requests (`plans`) only when its batch is about to be sent, because
+the table and the time left until a deadline can change while it waits. Many similar changes take
+the fast paths in `renewing`. For *anchors*, see `table.AnchorIndex`.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +39,7 @@ from flip.log import Logger
 
 _log = Logger()
 
-
-_Results = list[AddressError | None]
+_Results = list[AddressError | None]  # for each change, its error or None
 
 
 class Changes:
@@ -95,22 +99,26 @@ class Changes:
             self._working = False
 
     async def _apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
+        """Apply the changes of one call, with all that must precede and follow them."""
         with suppress(AddressError):  # if netlink is down, the removal fails too
             await self._resetter.reset(changes)
-        unusable = await self._macvlans.prepare(changes)
-        saved = await self._routes_at_risk(changes)
+        macvlan_errors = await self._macvlans.prepare(changes)
+        saved_routes = await self._routes_at_risk(changes)
         results: _Results = []
         while len(results) < len(changes):
-            results += await self._next(changes, len(results))
+            results += await self._next_batch(changes, len(results))
         if any(results):
             await self._roll_back(changes, results)
         await self._retire_anchors()
-        await self._restore(saved)
+        await self._restore(saved_routes)
         with suppress(AddressError):  # the addresses are gone, and the next start deletes the rest
             await self._macvlans.retire({change.address.interface for change in changes})
-        for at, change in enumerate(changes if unusable else ()):
-            if isinstance(change, AddAddress):
-                results[at] = _worse(results[at], unusable.get(change.address.interface))
+        if macvlan_errors:
+            for position, change in enumerate(changes):
+                if isinstance(change, AddAddress):
+                    results[position] = _worse(
+                        results[position], macvlan_errors.get(change.address.interface)
+                    )
         return results
 
     async def _routes_at_risk(
@@ -129,88 +137,100 @@ class Changes:
     async def _restore(self, saved: Sequence[SavedRoute]) -> None:
         requests = restoring(saved)
         while requests:
-            some = requests[: self._exchange.batch]
+            batch = requests[: self._exchange.batch]
             requests = requests[self._exchange.batch :]
             with suppress(AddressError):  # netlink is down
-                await self._exchange.execute(partial(tuple, some))
+                await self._exchange.execute(partial(tuple, batch))
 
-    async def _next(self, changes: Sequence[AddAddress | RemoveAddress], at: int) -> _Results:
-        """Apply the next batch of changes, starting at index `at`."""
-        some = changes[at : at + max(FEWEST, self._exchange.repetition)]
-        count = alike(some)
+    async def _next_batch(
+        self, changes: Sequence[AddAddress | RemoveAddress], start: int
+    ) -> _Results:
+        """Apply the next batch of changes, starting at index `start`."""
+        candidates = changes[start : start + max(FEWEST, self._exchange.repetition)]
+        count = alike(candidates)
         if count < FEWEST:
-            return await self._attempt(changes[at : at + self._exchange.batch])
+            return await self._attempt(changes[start : start + self._exchange.batch])
         results: _Results = []
         with suppress(AddressError):  # the individual attempts below report the error
-            results = await self._in_bulk(some[:count])
+            results = await self._in_bulk(candidates[:count])
         while len(results) < count:
-            results += await self._attempt(some[len(results) : count][: self._exchange.batch])
+            remaining = candidates[len(results) : count]
+            results += await self._attempt(remaining[: self._exchange.batch])
         return results
 
     async def _in_bulk(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         """Apply changes that are `alike`; return no results if each must be (re)sent by itself."""
-        made: Bulk | None = None
-        notifications = 0
+        packed: Bulk | None = None
+        notifications_before = 0
 
         def build() -> Sequence[bytes]:
-            nonlocal made, notifications
+            nonlocal packed, notifications_before
             planned = self._planner()
-            made = bulk(changes, self._table, planned)
-            notifications = self._watch.notifications
-            return made.messages if made else ()
+            packed = bulk(changes, self._table, planned)
+            notifications_before = self._watch.notifications
+            return packed.messages if packed else ()
 
         succeeded = await self._exchange.repeat(build)
-        if made is None:
+        if packed is None:
             return []
-        if succeeded and isinstance(made.plan.change, AddAddress):
-            plan = made.plan
-            primaries = [plan.anchor] if plan.anchor else [one.ip for one in made.addresses]
+        if succeeded and isinstance(packed.plan.change, AddAddress):
+            # `order` would otherwise learn of them from notifications, which are filtered out.
+            plan = packed.plan
+            primaries = (
+                [plan.anchor] if plan.anchor else [address.ip for address in packed.addresses]
+            )
             self._watch.change(
                 partial(self._table.order.add_all, plan.number, primaries, plan.scope)
             )
         self._watch.drain()
         # After any notification, the order of events is unknown.
-        if succeeded and notifications == self._watch.notifications:
-            return self._record(made.plan, made.addresses)
-        if made.plan.anchor is not None:  # deleting these addresses requires their anchor
-            for address in made.addresses:
-                self._table.anchor_index.note(made.plan.number, address.ip, (made.plan.anchor,))
+        if succeeded and notifications_before == self._watch.notifications:
+            return self._record(packed.plan, packed.addresses)
+        if packed.plan.anchor is not None:  # deleting these addresses requires their anchor
+            for address in packed.addresses:
+                self._table.anchor_index.note(packed.plan.number, address.ip, (packed.plan.anchor,))
         return []
 
     async def _attempt(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
+        """Like `_execute`, but return a netlink failure as the error of every change."""
         try:
-            return await self._make(changes)
+            return await self._execute(changes)
         except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
 
-    async def _make(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
+    async def _execute(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
+        """Plan each change, and send all requests as one batch, those for anchors first.
+
+        :raises AddressError: netlink is unavailable.
+        """
         plans: list[Plan | AddressError] = []
-        anchorings: dict[tuple[int, str | None], Request] = {}
+        anchorings: dict[tuple[int, str | None], Request] = {}  # by interface index and anchor
 
         def build() -> list[Request]:
             planned = self._planner()
             requests = []
             for change in changes:
                 try:
-                    plans.append(made := planned(change))
+                    plan = planned(change)
                 except AddressError as error:
                     plans.append(error)
                 else:
-                    requests += made.requests
-                    if made.anchoring:
-                        (anchorings[made.number, made.anchor],) = made.anchoring
+                    plans.append(plan)
+                    requests += plan.requests
+                    if plan.anchoring:
+                        (anchorings[plan.number, plan.anchor],) = plan.anchoring
             return [*anchorings.values(), *requests]
 
         outcomes = iter(await self._exchange.execute(build))
-        anchored = {anchor: next(outcomes) for anchor in anchorings}
+        anchor_outcomes = {anchor: next(outcomes) for anchor in anchorings}
         results: _Results = []
-        for made in plans:
-            if isinstance(made, AddressError):
-                results.append(made)
+        for plan in plans:
+            if isinstance(plan, AddressError):
+                results.append(plan)
             else:
-                ended = made.ended([next(outcomes) for _ in made.requests])
-                first = anchored.get((made.number, made.anchor), ended)
-                results.append(self._result(made, first if first.errno else ended))
+                outcome = plan.ended([next(outcomes) for _ in plan.requests])
+                of_anchor = anchor_outcomes.get((plan.number, plan.anchor), outcome)
+                results.append(self._result(plan, of_anchor if of_anchor.errno else outcome))
         # The kernel sent its notifications before it replied. Read them here, so that those that
         # predate these changes are not mistaken for later events.
         self._watch.drain()
@@ -224,9 +244,10 @@ class Changes:
         return lambda change: planned(_capped(change, now))
 
     def _result(self, plan: Plan, result: RequestResult) -> AddressError | None:
+        """Record a change in the table if it has taken effect; return its error or None."""
         address = plan.change.address
         removes = isinstance(plan.change, RemoveAddress)
-        place = plan.number, address.ip, address.prefix
+        place = (plan.number, address.ip, address.prefix)
         if result.errno == 0 or (removes and self._is_gone(place, result)):
             return self._record(plan, [address])[0]
         if not removes and result.errno == errno.EEXIST and address in self._table.addresses:
@@ -257,15 +278,15 @@ class Changes:
         An anchor that was renewed too late also extends its other addresses, and an address that
         has lost its anchor never expires.
         """
-        undone: dict[RemoveAddress, None] = {}
+        removals: dict[RemoveAddress, None] = {}
         for change, error in zip(changes, results, strict=True):
             if error is None or isinstance(change, RemoveAddress) or change.anchor is None:
                 continue
             if error.errno == errno.ETIME and change.address in self._table.addresses:
-                undone[RemoveAddress(change.address._replace(ip=change.anchor, prefix=32))] = None
+                removals[RemoveAddress(change.address._replace(ip=change.anchor, prefix=32))] = None
             elif change.anchor in self._table.anchor_index.broken:
-                undone[RemoveAddress(change.address)] = None
-        for change in undone:
+                removals[RemoveAddress(change.address)] = None
+        for change in removals:
             await self._attempt([change])
 
     async def _retire_anchors(self) -> None:
@@ -275,12 +296,9 @@ class Changes:
             number, anchor = table.anchor_index.retiring.pop()
             name = table.name(number)
             ours = anchor in table.order.claimed(number)
-            if (
-                name is not None
-                and ours
-                and self._watch.in_sync
-                and not table.anchor_index.anchored_to(number, {anchor})
-            ):
+            if name is None or not ours or not self._watch.in_sync:
+                continue
+            if not table.anchor_index.anchored_to(number, {anchor}):
                 await self._attempt([RemoveAddress(Address(name, anchor, 32))])
                 table.revision += 1
 
@@ -298,7 +316,8 @@ class Changes:
 
 def _worse(own: AddressError | None, of_macvlan: AddressError | None) -> AddressError | None:
     """Return the error to report for an address; the caller must learn of a missed deadline."""
-    return own if own is not None and own.errno == errno.ETIME else of_macvlan or own
+    missed_deadline = own is not None and own.errno == errno.ETIME
+    return own if missed_deadline or of_macvlan is None else of_macvlan
 
 
 def _capped(change: AddAddress | RemoveAddress, now: float) -> AddAddress | RemoveAddress:

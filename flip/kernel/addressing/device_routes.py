@@ -48,12 +48,17 @@ def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[
         for change in changes
         if isinstance(change, RemoveAddress) or change.address in table.not_receiving
     }
-    names = {one.interface for one in deleted if one.version == 4} & table.links.keys()
-    for one in table.addresses:
+    names = {address.interface for address in deleted if address.version == 4} & table.links.keys()
+    # Rule out each interface on which an IPv4 address stays.
+    for address in table.addresses:
         if not names:
             break
-        if one.version == 4 and one not in deleted and not _may_be_anchor(one.ip, one.prefix):
-            names.discard(one.interface)
+        if (
+            address.version == 4
+            and address not in deleted
+            and not _may_be_anchor(address.ip, address.prefix)
+        ):
+            names.discard(address.interface)
     return {table.links[name].number for name in names if not is_macvlan(name)}
 
 
@@ -65,14 +70,16 @@ def routes_through(number: int, version: int = 4) -> Request:
 def read_route(number: int, message: Message) -> SavedRoute | None:
     """Parse a dump entry; return None unless it is a route of the host through this interface."""
     *header, flags = unpack(ROUTE_HEADER, message.payload)
-    rest = message.payload[ROUTE_HEADER.size :]
-    found = attributes(rest)
-    protocol, scope = header[5:7]
-    if protocol in (KERNEL, PROTOCOL) or NEXT_HOP in found:
+    *_, protocol, scope, _kind = header
+    packed_fields = message.payload[ROUTE_HEADER.size :]
+    fields = attributes(packed_fields)
+    if protocol in (KERNEL, PROTOCOL) or NEXT_HOP in fields:
         return None
-    if bytes(found.get(INTERFACE, b"")) != NUMBER.pack(number):
+    if bytes(fields.get(INTERFACE, b"")) != NUMBER.pack(number):
         return None
-    payload = ROUTE_HEADER.pack(*header, flags & ON_LINK) + rest  # other flags are only state
+    payload = (
+        ROUTE_HEADER.pack(*header, flags & ON_LINK) + packed_fields
+    )  # other flags are only state
     return SavedRoute(scope, Request(NEW_ROUTE, ACK | CREATE | APPEND, payload))
 
 

@@ -37,7 +37,9 @@ class AddressOrder:
         self.sources = SourceRule(changed)
         self._changed = changed
         self._serials = count()
-        self._own: defaultdict[int, dict[tuple[str, int], int]] = defaultdict(dict)  # oldest first
+        # The serial of each of the host's own global addresses, by (IP, prefix), oldest first.
+        self._own: defaultdict[int, dict[tuple[str, int], int]] = defaultdict(dict)
+        # The VIPs and anchors, by IP.
         self._virtual: defaultdict[int, dict[str, _Position]] = defaultdict(dict)
         self._claimed: set[str] = set()
 
@@ -55,6 +57,7 @@ class AddressOrder:
                 self._reclassify(number, ip)
 
     def _reclassify(self, number: int, ip: str) -> None:
+        """Move a /32 from the host's own addresses to the VIPs, at the same position."""
         serial = self._own[number].pop((ip, 32), None)
         if serial is not None:
             self._virtual[number][ip] = _Position(UNIVERSE, serial)
@@ -110,16 +113,18 @@ class AddressOrder:
 
         :param hideable: whether the interface answers ARP for addresses of scope "host".
         """
-        behind = self.supervised and self._own[number]
-        return HOST if hideable and not (behind or self.sources.needs_vip(number, 4)) else UNIVERSE
+        behind_own_address = self.supervised and self._own[number]
+        if not hideable or behind_own_address or self.sources.needs_vip(number, 4):
+            return UNIVERSE
+        return HOST
 
     def is_misplaced(self, number: int, ip: str, scope: int) -> bool:
         """Return whether a /32 is present with a different scope, or ahead of the host's own."""
         position = self._virtual[number].get(ip)
         if position is None:
             return (ip, 32) in self._own[number]
-        first = next(iter(self._own[number].values()), 0)
-        return position.scope != scope or (scope == UNIVERSE and position.serial < first)
+        oldest_own = next(iter(self._own[number].values()), 0)
+        return position.scope != scope or (scope == UNIVERSE and position.serial < oldest_own)
 
     def claimed(self, number: int) -> set[str]:
         """Return the primary addresses on an interface that this process has added or claimed."""

@@ -1,4 +1,13 @@
-"""Translates an address change into netlink requests, based on the current address table."""
+"""Translates an address change into netlink requests, based on the current address table.
+
+Most changes need one request. The others work around these properties of Linux:
+
+- Deleting a primary IPv4 address deletes the rest of its subnet; see `_promoting`.
+- An address's scope, position and anchor cannot be changed in place; see `_replacing`.
+- IPv6 addresses share the route to their subnet; see `flip.kernel.addressing.subnet_routes`.
+
+An interface's `number` is its index. For *anchors*, see `flip.kernel.addressing.table.AnchorIndex`.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +53,9 @@ class Plan(NamedTuple):
 
     def ended(self, results: Sequence[RequestResult]) -> RequestResult:
         """Return the main request's result; a failed preparation matters only if that fails."""
-        return [SUCCESS, *results][-1 - self.after]
+        if not results:
+            return SUCCESS
+        return results[-1 - self.after]
 
 
 def planner(table: Table) -> Callable[[AddAddress | RemoveAddress], Plan]:
@@ -64,6 +75,7 @@ def plan(
     """Return the plan for a change.
 
     :param answers: `flip.kernel.addressing.scope.answers_for_host`.
+    :param promoting: `flip.kernel.addressing.scope.promotes`.
     :param batch: what the earlier plans of the same batch do, which the table does not show yet.
     :raises AddressError: the change is impossible, or its deadline is too close.
     """
@@ -73,11 +85,11 @@ def plan(
     if isinstance(change, AddAddress):
         if not numbers:
             raise no_interface(address, table.links)
-        made = _plan_add(change, numbers[-1], table, answers, promoting, batch)
+        addition = _plan_add(change, numbers[-1], table, answers, promoting, batch)
         before, after = routing(address, change.valid, table, batch)
-        requests = [*_promoting(address, made.number, table, promoting, batch), *before]
-        return made._replace(
-            requests=[*requests, *made.requests, *after], after=made.after + len(after)
+        requests = [*_promoting(address, addition.number, table, promoting, batch), *before]
+        return addition._replace(
+            requests=[*requests, *addition.requests, *after], after=addition.after + len(after)
         )
     requests = []
     after = []
@@ -96,10 +108,11 @@ def routing(address: Address, valid: int | None, table: Table, batch: set[Hashab
 
 
 def _unrouting(address: Address, number: int, table: Table, batch: set[Hashable]) -> Surrounding:
+    """Return the requests that must surround the deletion of an address."""
     link = table.links.get(table.name(number) or "")
-    return (
-        Surrounding([], []) if link is None else table.subnet_routes.removing(address, link, batch)
-    )
+    if link is None:
+        return Surrounding([], [])
+    return table.subnet_routes.removing(address, link, batch)
 
 
 def misplaced(table: Table) -> Iterator[Address]:
@@ -122,9 +135,9 @@ def misplaced(table: Table) -> Iterator[Address]:
 def _numbers(change: AddAddress | RemoveAddress, table: Table) -> list[int]:
     """Return the interface indexes for a change; a removal also follows a renamed interface."""
     link = table.links.get(change.address.interface)
-    here = link.number if link is not None else None
+    by_name = link.number if link is not None else None
     moved = table.moved.get(change.address) if isinstance(change, RemoveAddress) else None
-    return [number for number in dict.fromkeys((moved, here)) if number is not None]
+    return [number for number in dict.fromkeys((moved, by_name)) if number is not None]
 
 
 def _plan_add(
@@ -135,6 +148,11 @@ def _plan_add(
     promoting: Callable[[str], bool],
     batch: set[Hashable],
 ) -> Plan:
+    """Plan an addition, without the requests for routes and for promote_secondaries.
+
+    Only single addresses need a decision: an IPv4 /32 on its scope and anchor (see `order`), and an
+    IPv6 /128 on whether it may be a source (see `sources`).
+    """
     address = change.address
     existing = table.other_prefix(address)
     if existing and not table.addresses[existing].marked:
@@ -143,21 +161,26 @@ def _plan_add(
         raise too_late(address)
     scope = UNIVERSE
     anchor = None
-    source = False
+    is_source = False
     if address.version == 4 and address.prefix == 32:
         hideable = answers(address.interface)
         table.order.claim(number, address.ip)
         scope = table.order.scope(number, hideable)
+        # With promote_secondaries, the address would outlive its anchor.
         if change.anchor and change.valid and hideable and not promoting(address.interface):
             anchor = _usable_anchor(change.anchor, number, scope, table)
     elif address.prefix == 128:
         table.order.sources.claim(number, address.ip)
-        source = table.order.sources.prefers(number, address.ip)
+        is_source = table.order.sources.prefers(number, address.ip)
     valid = None if anchor else change.valid
-    add = new_address(address, number, valid, change.label, scope, change.marked, anchor, source)
+    add = new_address(address, number, valid, change.label, scope, change.marked, anchor, is_source)
     if existing:  # from an earlier configuration; an interface can have an IPv6 address only once
-        first, then = _unrouting(existing, number, table, batch)
-        return Plan(change, number, [*first, delete_address(existing, number), *then, add])
+        before_deletion, after_deletion = _unrouting(existing, number, table, batch)
+        return Plan(
+            change,
+            number,
+            [*before_deletion, delete_address(existing, number), *after_deletion, add],
+        )
     requests, after = _replacing(change, number, table, add, anchor, scope)
     if anchor is None:
         return Plan(change, number, requests, after, scope=scope)
@@ -174,10 +197,9 @@ def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | 
     table.order.claim(number, anchor)
     if table.order.sources.needs_vip(number, 4):
         return None
-    unusable = anchor in table.anchor_index.broken or table.order.is_misplaced(
-        number, anchor, scope
-    )
-    return None if unusable else anchor
+    if anchor in table.anchor_index.broken or table.order.is_misplaced(number, anchor, scope):
+        return None
+    return anchor
 
 
 def _replacing(
@@ -190,20 +212,24 @@ def _replacing(
         # Duplicate address detection is running or has failed, or the address stopped receiving for
         # a removal that then failed. It only answers again if it is deleted and re-added.
         return [*_deleting(address, number, table), add], 0
-    others = [one for one in table.anchors(number, address.ip, address.prefix) if one != anchor]
-    if others and (assigned or any(others)):
-        return [add, *(delete_address(address, number, one) for one in others)], len(others)
-    if (
-        anchor is None
-        and address.prefix == 32
-        and table.order.is_misplaced(number, address.ip, scope)
-    ):
-        begin, end = twin(address, number, change.marked)
-        return [begin, delete_address(address, number), add, end], 1
+    old_anchors = [
+        old for old in table.anchors(number, address.ip, address.prefix) if old != anchor
+    ]
+    # None stands for the address without an anchor, but is also listed for one that is absent.
+    if old_anchors and (assigned or any(old_anchors)):
+        # To Linux, the same IP with a different anchor is a separate address, so add it first.
+        return [add, *(delete_address(address, number, old) for old in old_anchors)], len(
+            old_anchors
+        )
+    is_primary_single = anchor is None and address.prefix == 32
+    if is_primary_single and table.order.is_misplaced(number, address.ip, scope):
+        add_twin, delete_twin = twin(address, number, change.marked)
+        return [add_twin, delete_address(address, number), add, delete_twin], 1
     return [add], 0
 
 
 def _deleting(address: Address, number: int, table: Table) -> list[Request]:
+    """Return the requests that delete an address, one for each anchor that it has."""
     anchors = table.anchors(number, address.ip, address.prefix)
     return [delete_address(address, number, anchor) for anchor in anchors]
 

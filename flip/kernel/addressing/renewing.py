@@ -1,6 +1,8 @@
-"""Fast paths for many addresses: bulk changes, and renewals whose packed messages are reused.
+"""Fast paths for many addresses, which `flip.kernel.addressing.changes` tries first.
 
-In a bulk change of IPv4 addresses, the first is planned, and its request is copied for the rest.
+In a *bulk change* of IPv4 /32 addresses, only the first is planned, and its request is copied for
+the rest. A *renewal* sets the lifetimes of the same addresses again and again, so its messages are
+packed once and reused. Whenever an address needs more than that, the caller plans each one.
 """
 
 from __future__ import annotations
@@ -32,12 +34,11 @@ from flip.kernel.readers import TimeSlicer
 SEND_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
 AT_ONCE = 100  # addresses packed between checks of the time slice
 LIFETIMES = 6  # lifetimes cached per renewal: the time left on grants varies by a second or so
-
-
 FEWEST = 8  # the smallest number of changes for which a bulk change pays off
+_IPV4_SIZE = 4  # bytes
 # Offsets of the local and the peer address in an IPv4 address message.
 OWN = HEADER.size + ADDRESS_HEADER.size + ATTRIBUTE.size
-PEER = OWN + 4 + ATTRIBUTE.size
+PEER = OWN + _IPV4_SIZE + ATTRIBUTE.size
 
 
 class Bulk(NamedTuple):
@@ -58,10 +59,10 @@ def alike(changes: Sequence[AddAddress | RemoveAddress]) -> int:
     rest of its subnet.
     """
     interface = changes[0].address.interface
-    rest = changes[0][1:]
+    options = changes[0][1:]  # all fields except the address
     for count, change in enumerate(changes):
-        name, ip, prefix = change[0]
-        if prefix != 32 or name != interface or ":" in ip or change[1:] != rest:
+        name, ip, prefix = change.address
+        if prefix != 32 or name != interface or ":" in ip or change[1:] != options:
             return count
     return len(changes)
 
@@ -75,27 +76,32 @@ def bulk(
 
     :raises AddressError: the first change cannot be planned.
     """
-    addresses = [change[0] for change in changes]
-    first = planned(changes[0])
-    if len(first.requests) != 1 or not table.treats_alike(first.number, addresses):
+    addresses = [change.address for change in changes]
+    first_plan = planned(changes[0])
+    if len(first_plan.requests) != 1 or not table.treats_alike(first_plan.number, addresses):
         return None
-    if isinstance(first.change, RemoveAddress) and addresses[0] not in table.addresses:
+    if isinstance(first_plan.change, RemoveAddress) and addresses[0] not in table.addresses:
         return None  # the kernel would reject every deletion
-    if isinstance(first.change, AddAddress) and any(
-        table.order.is_misplaced(first.number, address.ip, first.scope) for address in addresses
+    if isinstance(first_plan.change, AddAddress) and any(
+        table.order.is_misplaced(first_plan.number, address.ip, first_plan.scope)
+        for address in addresses
     ):
         return None
-    messages = _copies(first.requests[0], [address[1] for address in addresses])
-    return Bulk(first, addresses, [*map(repeated, first.anchoring), *messages])
+    messages = _copies(first_plan.requests[0], [address.ip for address in addresses])
+    return Bulk(first_plan, addresses, [*map(repeated, first_plan.anchoring), *messages])
 
 
 def _copies(request: Request, ips: Sequence[str]) -> list[bytes]:
-    whole = repeated(request)
-    around = [whole[:OWN], whole[OWN + 4 :]]
-    # without an anchor, the peer is the address itself
-    if whole[OWN : OWN + 4] == whole[PEER : PEER + 4]:
-        around[1:] = whole[OWN + 4 : PEER], whole[PEER + 4 :]
-    return [pack(ip).join(around) for ip in ips]
+    """Return a copy of an IPv4 address request for each IP, in place of the original address."""
+    message = repeated(request)
+    own_end = OWN + _IPV4_SIZE
+    peer_end = PEER + _IPV4_SIZE
+    # Without an anchor, the peer is the address itself, and so must be replaced too.
+    if message[OWN:own_end] == message[PEER:peer_end]:
+        unchanged_parts = [message[:OWN], message[own_end:PEER], message[peer_end:]]
+    else:
+        unchanged_parts = [message[:OWN], message[own_end:]]
+    return [pack(ip).join(unchanged_parts) for ip in ips]
 
 
 @dataclass(slots=True)
@@ -163,42 +169,50 @@ class BulkRenewer:
 
         :param latest: the deadline for sending, in seconds.
         """
-        at = 0
-        while at < len(messages) and self._now() <= latest:
-            some = messages[at : at + self._exchange.repetition]
-            done = await self._exchange.repeat(partial(tuple, some))
-            if not done or self._now() > latest + SEND_WITHIN:
+        sent = 0
+        while sent < len(messages) and self._now() <= latest:
+            batch = messages[sent : sent + self._exchange.repetition]
+            succeeded = await self._exchange.repeat(partial(tuple, batch))
+            if not succeeded or self._now() > latest + SEND_WITHIN:
                 return False
-            at += len(some)
-        return at == len(messages)
+            sent += len(batch)
+        return sent == len(messages)
 
     async def _packed(self, renewal: Renewal) -> _Packed | None:
         """Pack a renewal; return None if any address needs more than a new lifetime."""
         table = self._table
         packed = _Packed(table.revision, table.losses)
         planned = planner(table)
-        for at in range(0, len(renewal), AT_ONCE):
+        for start in range(0, len(renewal), AT_ONCE):
             await self._pace.checkpoint()
-            additions = renewal[at : at + AT_ONCE]
+            additions = renewal[start : start + AT_ONCE]
             names = {
                 addition.address.interface
                 for addition in additions
                 if addition.anchor or addition.address.prefix < 32
             }
-            packed.promoting |= {one: promotes(one) for one in names - packed.promoting.keys()}
-            many = bulk(additions, table, planned) if alike(additions) == len(additions) else None
-            plans = [many.plan] if many else [planned(addition) for addition in additions]
-            if not all(map(self._only_renews, plans)):
+            packed.promoting |= {name: promotes(name) for name in names - packed.promoting.keys()}
+            messages = self._renewing_messages(additions, planned)
+            if messages is None:
                 return None
             packed.addresses += [addition.address for addition in additions]
-            if many and not many.plan.anchoring:
-                packed.messages += many.messages
-            else:
-                packed.messages += [
-                    repeated(one) for plan in plans for one in plan.anchoring or plan.requests
-                ]
+            packed.messages += messages
         packed.messages = list(dict.fromkeys(packed.messages))  # renew each anchor only once
         return packed
+
+    def _renewing_messages(
+        self, additions: Sequence[AddAddress], planned: Callable[[AddAddress | RemoveAddress], Plan]
+    ) -> list[bytes] | None:
+        """Return the messages that renew these addresses, or None if any needs more than that."""
+        all_alike = alike(additions) == len(additions)
+        in_bulk = bulk(additions, self._table, planned) if all_alike else None
+        plans = [in_bulk.plan] if in_bulk else [planned(addition) for addition in additions]
+        if not all(map(self._only_renews, plans)):
+            return None
+        if in_bulk and not in_bulk.plan.anchoring:
+            return in_bulk.messages
+        # An anchored address has no lifetime of its own, so only its anchor is renewed.
+        return [repeated(request) for plan in plans for request in plan.anchoring or plan.requests]
 
     def _only_renews(self, plan: Plan) -> bool:
         removes = any(request.kind == DELETE_ADDRESS for request in plan.requests)
@@ -207,4 +221,6 @@ class BulkRenewer:
 
 def _latest(renewal: Renewal) -> float:
     """Return the latest time at which a renewal can be sent without exceeding its deadline."""
-    return math.inf if renewal.valid is None or renewal.by is None else renewal.by - renewal.valid
+    if renewal.valid is None or renewal.by is None:
+        return math.inf
+    return renewal.by - renewal.valid

@@ -6,6 +6,8 @@ on `lo` or a dummy is *shared*: it is there to be the source on unnumbered links
 all interfaces of its VRF. An interface that has lost its address, as in a network restart, gets
 `PATIENCE` to regain one first, because a connection from a VIP breaks at the next failover. Each IP
 version is judged separately.
+
+A *single* address is a /32 or /128. An interface's `number` is its index.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ class SourceRule:
         self._changed = changed
         self._timers: Timers | None = None  # only in a daemon; see `supervise`
         self._links: dict[int, Link] = {}
-        # By interface index and IP version.
+        # The host's own usable addresses as (IP, prefix length), by interface index and IP version.
         self._own: defaultdict[tuple[int, int], set[tuple[str, int]]] = defaultdict(set)
         self._shared: dict[tuple[int, int], set[str]] = {}  # a part of `_own`
         self._numbered: set[tuple[int, int]] = set()  # those that have ever had an address
@@ -45,8 +47,8 @@ class SourceRule:
         self._waits: dict[tuple[str, int], set[str]] = {}
         # Whether each single address is usable as a source, by interface index and IP.
         self._usable: defaultdict[int, dict[str, bool]] = defaultdict(dict)
-        self._claimed: set[str] = set()
-        self._configured: Collection[str] = ()
+        self._claimed: set[str] = set()  # see `claim`
+        self._configured: Collection[str] = ()  # see `expect`
 
     def supervise(self, timers: Timers) -> None:
         """Let VIPs become sources; only a daemon can undo that when the host gets an address."""
@@ -69,16 +71,18 @@ class SourceRule:
 
     def has_shared(self, link: Link, version: int) -> bool:
         """Return whether an interface can use an address of the host on `lo` or a dummy."""
-        holders = (self._links[number] for number, kind in self._shared if kind == version)
+        holders = (
+            self._links[number] for number, of_version in self._shared if of_version == version
+        )
         return any(holder.table == link.table for holder in holders)
 
     def is_vip(self, message: AddressMessage) -> bool:
         """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
         interface, _, label = message.label.partition(":")
-        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]
-        known = message.ip in self._claimed or message.ip in self._configured
+        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]  # the second is that of `ip_up`
+        is_expected = message.ip in self._claimed or message.ip in self._configured
         return (
-            known
+            is_expected
             or message.marked
             or bool(label and label in labels)
             or message.ip.startswith("127.")
@@ -98,9 +102,9 @@ class SourceRule:
     def misjudged(self, number: int) -> list[str]:
         """Return flip's IPv6 addresses on an interface whose deprecation has to change."""
         wanted = self.needs_vip(number, 6)
-        found = self._usable.get(number, {}).items()
+        singles = self._usable.get(number, {}).items()
         return [
-            ip for ip, usable in found if usable != wanted and ":" in ip and ip in self._claimed
+            ip for ip, usable in singles if usable != wanted and ":" in ip and ip in self._claimed
         ]
 
     def claim(self, number: int, ip: str) -> None:
@@ -123,8 +127,11 @@ class SourceRule:
     def disown(self, number: int, ip: str) -> None:
         """Do not wait for a lost address, because it was a VIP."""
         link = self._carrier(number) if self._waits else None
-        for name in (link.name, EVERY_INTERFACE) if link else ():
-            if lost := self._waits.get(key := (name, _version(ip))):
+        if link is None:
+            return
+        for name in (link.name, EVERY_INTERFACE):
+            key = (name, _version(ip))
+            if lost := self._waits.get(key):
                 lost.discard(ip)
                 if not lost:
                     self._end_wait(key)
@@ -135,26 +142,34 @@ class SourceRule:
         version = _version(message.ip)
         if message.anchor or (version == 6 and message.scope != UNIVERSE):
             return
-        fleeting = message.valid is not None and message.valid <= TEMPORARY_LIFETIME
-        if version == 6 and message.prefix < 128 and message.flags & DEPRECATED and fleeting:
-            return  # a `temporary_address`
-        usable = message.scope == UNIVERSE
-        virtual = False
+        short_lived = message.valid is not None and message.valid <= TEMPORARY_LIFETIME
+        deprecated = version == 6 and message.flags & DEPRECATED
+        if deprecated and short_lived and message.prefix < 128:
+            return  # an `rtnetlink.temporary_address`
+        usable = message.scope == UNIVERSE  # whether Linux may select it as a source
+        is_single_vip = False
         if message.prefix == (32 if version == 4 else 128):
-            usable = usable and not (version == 6 and message.flags & DEPRECATED)
+            if deprecated:
+                usable = False
             self._usable[message.number][message.ip] = usable
-            virtual = self.is_vip(message)
-        own = self._own[key := (message.number, version)]
-        if usable and not virtual and (message.ip, message.prefix) not in own:
-            own.add((message.ip, message.prefix))
-            self._numbered.add(key)
-            link = self._links.get(message.number)
-            local = message.ip.startswith("169.254.")
-            if link and leads_nowhere(link) and not (local or self.is_vip(message)):
-                self._shared.setdefault(key, set()).add(message.ip)
-            self._changed()
-        elif virtual and version == 6 and usable != self.needs_vip(message.number, 6):
-            self._changed()  # Linux reports a new IPv6 address late
+            is_single_vip = self.is_vip(message)
+        own = self._own[message.number, version]
+        if is_single_vip:
+            if version == 6 and usable != self.needs_vip(message.number, 6):
+                self._changed()  # Linux reports a new IPv6 address late
+        elif usable and (message.ip, message.prefix) not in own:
+            self._add_own(message, version)
+
+    def _add_own(self, message: AddressMessage, version: int) -> None:
+        """Record a new address of the host, which is shared if it is on `lo` or a dummy."""
+        key = (message.number, version)
+        self._own[key].add((message.ip, message.prefix))
+        self._numbered.add(key)
+        link = self._links.get(message.number)
+        is_link_local = message.ip.startswith("169.254.")
+        if link and leads_nowhere(link) and not (is_link_local or self.is_vip(message)):
+            self._shared.setdefault(key, set()).add(message.ip)
+        self._changed()
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """Forget an address."""
@@ -168,7 +183,8 @@ class SourceRule:
 
     def update_link(self, link: Link) -> None:
         """Record an interface; a wait begins again when it comes up."""
-        before, self._links[link.number] = self._links.get(link.number), link
+        before = self._links.get(link.number)
+        self._links[link.number] = link
         if link.up and not (before and before.up):
             self._restart_waits(link.name)
 
@@ -182,7 +198,7 @@ class SourceRule:
             self._restart_waits(link.name)
 
     def _has_had_address(self, number: int, version: int) -> bool:
-        """Return whether this process has seen an address that explains a hidden VIP."""
+        """Return whether the host has had an own address that explains why a VIP is no source."""
         link = self._carrier(number)
         if link is None or self.has_shared(link, version):
             return True
@@ -199,12 +215,14 @@ class SourceRule:
 
     def _unshare(self, number: int, ip: str) -> bool:
         """Forget a shared address; return whether it was one."""
-        shared = self._shared.pop(key := (number, _version(ip)), set())
+        key = (number, _version(ip))
+        shared = self._shared.pop(key, set())
         if rest := shared - {ip}:
             self._shared[key] = rest
         return ip in shared
 
     def _lost(self, number: int, ip: str) -> None:
+        """Wait for a replacement of an address that the host has lost."""
         self._wait(number, ip, _version(ip))
         if self._unshare(number, ip):
             self._start_wait((EVERY_INTERFACE, _version(ip)), {ip})
@@ -212,7 +230,9 @@ class SourceRule:
     def _carrier(self, number: int) -> Link | None:
         """Return an interface, or the parent of a virtual MAC's, which has the host's address."""
         link = self._links.get(number)
-        return self._links.get(link.lower or 0) if link and is_macvlan(link.name) else link
+        if link is not None and is_macvlan(link.name):
+            return self._links.get(link.lower or 0)
+        return link
 
     def _wait(self, number: int, ip: str, version: int) -> None:
         if link := self._carrier(number):
@@ -233,7 +253,9 @@ class SourceRule:
             self._timers.cancel(self._expired, key)
 
     def _expired(self, key: tuple[str, int]) -> None:
-        if not any(link.name == key[0] and not link.up for link in self._links.values()):
+        """End a wait, unless the interface is down; `update_link` then restarts it."""
+        name, _ = key
+        if not any(link.name == name and not link.up for link in self._links.values()):
             del self._waits[key]
             self._changed()
 

@@ -10,7 +10,8 @@ all others. It needs none beside a static address, whose route it borrows: while
 address with the flag, Linux does not delete the route together with another address.
 
 An address without the flag is an *owner* of the kernel's route. A VIP that keepalived or an earlier
-flip has added is one, until flip first changes it.
+flip has added is one, until flip first changes it, which *disowns* it. A *lender* is a static owner
+that is not a VIP.
 """
 
 from __future__ import annotations
@@ -55,7 +56,8 @@ from flip.kernel.netlink.rtnetlink import (
 
 KERNEL_METRIC = 256  # IP6_RT_PRIO_ADDRCONF
 FIRST_METRIC = 1 << 30  # of a VIP's route; a hash of the VIP is added
-ADVERTISED, EXPIRING = 0x40000, 0x400000  # RTF_ADDRCONF, RTF_EXPIRES
+ADVERTISED = 0x40000  # RTF_ADDRCONF
+EXPIRING = 0x400000  # RTF_EXPIRES
 ROUTES = "/proc/net/ipv6_route"  # netlink does not tell whether a router has advertised a route
 MOST_ROUTES = 20_000  # lines read from it; a router may have a million
 
@@ -69,6 +71,8 @@ class Subnet(NamedTuple):
 
 
 class _Owner(NamedTuple):
+    """An address that uses the kernel's route; `static` means that it is permanent."""
+
     metric: int
     static: bool
     until: float  # inf: its lifetime does not end
@@ -110,7 +114,8 @@ class SubnetRoutes:
         """Record a new or updated address."""
         if subnet := subnet_of(message.number, message.ip, message.prefix):
             until = math.inf if message.valid is None else self._now() + message.valid
-            owner = _Owner(message.metric or KERNEL_METRIC, bool(message.flags & PERMANENT), until)
+            static = bool(message.flags & PERMANENT)
+            owner = _Owner(message.metric or KERNEL_METRIC, static, until)
             self._record(subnet, message.ip, None if message.flags & NO_PREFIX_ROUTE else owner)
 
     def remove(self, message: AddressMessage) -> None:
@@ -119,6 +124,7 @@ class SubnetRoutes:
             self._record(subnet, message.ip, None)
 
     def _record(self, subnet: Subnet, ip: str, owner: _Owner | None) -> None:
+        """Record that an IP is an owner or, with None, that it is not or no longer."""
         owners = self._owners.pop(subnet, {})
         old = owners.pop(ip, None)
         if owner is not None:
@@ -141,7 +147,9 @@ class SubnetRoutes:
     def unrouted(self) -> Iterator[tuple[int, str, int]]:
         """Yield the interface index, IP and prefix length of each VIP whose lender has gone."""
         for subnet, vips in self._vips.items():
-            for ip, borrows in () if self._has_lender(subnet) else vips.items():
+            if self._has_lender(subnet):
+                continue
+            for ip, borrows in vips.items():
                 if borrows and self._present(subnet.number, ip):
                     yield subnet.number, ip, subnet.prefix
 
@@ -157,14 +165,17 @@ class SubnetRoutes:
         if subnet is None:
             return Surrounding([], [])
         vips = self._vips.setdefault(subnet, {})
-        known = vips.get(address.ip)
-        vips[address.ip] = borrow  # a VIP is no lender
-        borrows = vips[address.ip] = borrow and known is not False and self._has_lender(subnet)
+        borrowed = vips.get(address.ip)  # None if this process has not planned it yet
+        has_own_route = borrowed is False
+        vips[address.ip] = borrow  # listed first, so that `_has_lender` does not count this VIP
+        borrows = borrow and not has_own_route and self._has_lender(subnet)
+        vips[address.ip] = borrows
         before, after = self._disowning(address, subnet, link, batch)
         metric = _metric(link, address)
         if not borrows:
             before.insert(0, _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, metric, valid))
-        elif known is None and self._present(link.number, address.ip):  # from an earlier run
+        elif borrowed is None and self._present(link.number, address.ip):
+            # An earlier run has added the VIP, perhaps with a route of its own.
             after.append(_route(DELETE_ROUTE, 0, subnet, link, metric))
         return Surrounding(before, after)
 
@@ -198,11 +209,15 @@ class SubnetRoutes:
         repair = self._settling if owner.static else self._prolonging
         after = repair(subnet, link, owner.metric, batch)
         # Another address with the flag keeps Linux from cleaning up after this one.
-        for host in reversed(range(1 << 128 - subnet.prefix)[-MOST_ROUTES:]):
+        # Search for a free one from the end of the subnet.
+        subnet_size = 1 << (128 - subnet.prefix)
+        for host in reversed(range(subnet_size)[-MOST_ROUTES:]):
             ip = format_ip(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))
             if not self._present(link.number, ip):
-                begin, end = temporary_address(address._replace(ip=ip), link.number, marked=True)
-                return Surrounding([begin], [end, *after])
+                add_temporary, delete_temporary = temporary_address(
+                    address._replace(ip=ip), link.number, marked=True
+                )
+                return Surrounding([add_temporary], [delete_temporary, *after])
         return Surrounding([], after)
 
     def _settling(
@@ -229,9 +244,12 @@ class SubnetRoutes:
         return [_route(NEW_ROUTE, CREATE, subnet, link, metric, valid)]
 
     def _needed_until(self, subnet: Subnet, metric: int, batch: set[Hashable]) -> float:
+        """Return when the last owner of a route expires, except those that this batch disowns."""
         owners = self._owners.get(subnet, {}).items()
         ends = (
-            one.until for ip, one in owners if one.metric == metric and (subnet, ip) not in batch
+            owner.until
+            for ip, owner in owners
+            if owner.metric == metric and (subnet, ip) not in batch
         )
         return max(ends, default=-math.inf)
 
@@ -249,8 +267,8 @@ def restore_route(address: Address, link: Link, valid: int | None) -> Request:
     if subnet := subnet_of(link.number, address.ip, address.prefix):
         return _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, _metric(link, address), valid)
     source = pack(address.ip)
-    hosts = 32 - address.prefix
-    network = (int.from_bytes(source, "big") >> hosts << hosts).to_bytes(4, "big")
+    host_bits = 32 - address.prefix
+    network = (int.from_bytes(source, "big") >> host_bits << host_bits).to_bytes(4, "big")
     numbers = {INTERFACE: link.number, METRIC: LAST_RESORT, TABLE: link.table}
     route = route_payload(
         network, address.prefix, numbers, protocol=KERNEL, scope=LINK_SCOPE, kind=UNICAST
@@ -262,8 +280,8 @@ def subnet_of(number: int, ip: str, prefix: int) -> Subnet | None:
     """Return the subnet of an IPv6 address, or None for IPv4 and for a single address."""
     if prefix >= 128 or ":" not in ip:
         return None
-    hosts = 128 - prefix
-    return Subnet(number, int.from_bytes(pack(ip), "big") >> hosts << hosts, prefix)
+    host_bits = 128 - prefix
+    return Subnet(number, int.from_bytes(pack(ip), "big") >> host_bits << host_bits, prefix)
 
 
 def route_flags(subnet: Subnet, interface: str, metric: int) -> int | None:
@@ -271,8 +289,10 @@ def route_flags(subnet: Subnet, interface: str, metric: int) -> int | None:
     wanted = [f"{subnet.network:032x}", f"{subnet.prefix:02x}", f"{metric:08x}", interface]
     with suppress(OSError), open(ROUTES, errors="surrogateescape") as file:
         for fields in map(str.split, islice(file, MOST_ROUTES)):
-            if [fields[0], fields[1], fields[5], fields[-1]] == wanted:
-                return int(fields[8], 16)
+            network, prefix, _, _, _, route_metric, _, _, flags, *_ = fields
+            device = fields[-1]
+            if [network, prefix, route_metric, device] == wanted:
+                return int(flags, 16)
     return None
 
 

@@ -1,4 +1,8 @@
-"""An in-memory mirror of the kernel's addresses and interfaces."""
+"""An in-memory mirror of the kernel's addresses and interfaces.
+
+`flip.kernel.addressing.watch` keeps it up to date, and `plans` reads it. Netlink identifies an
+interface by its index, called `number` here, and callers identify it by name.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +27,6 @@ from flip.kernel.netlink.rtnetlink import (
 )
 
 Content = dict[tuple[str, int], Assigned]  # one interface's addresses, by (ip, prefix)
-
-
 Anchors = tuple[str | None, ...]  # None: the address has its own lifetime
 UNTIED: Anchors = (None,)
 
@@ -58,8 +60,8 @@ class AnchorIndex:
         """Return the addresses on an interface that depend on one of these anchors."""
         return [
             ip
-            for (where, ip), own in self._anchors.items()
-            if where == number and not anchors.isdisjoint(own)
+            for (index, ip), its_anchors in self._anchors.items()
+            if index == number and not anchors.isdisjoint(its_anchors)
         ]
 
     def note(self, number: int, ip: str, anchors: Anchors) -> None:
@@ -112,7 +114,8 @@ class Table:
         self.not_receiving: set[Address] = set()
         self.moved: dict[Address, int] = {}
         self.anchor_index = AnchorIndex()
-        self.revision = self.losses = 0
+        self.revision = 0
+        self.losses = 0
         self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; usually one each
 
     def _reordered(self) -> None:
@@ -145,9 +148,9 @@ class Table:
             return
         content: Content = self._orphans.pop(message.number, {})
         if old_name is not None and old_name != name:
-            left = self._forget(message.number)
-            self.moved |= {Address(old_name, *place): message.number for place in left}
-            content |= left
+            renamed = self._forget(message.number)
+            self.moved |= {Address(old_name, *place): message.number for place in renamed}
+            content |= renamed
         if name in self._links and self._links[name].number != message.number:
             self._forget(self._links[name].number)  # its deletion was missed, or is reported late
         self._names[message.number] = name
@@ -155,8 +158,10 @@ class Table:
         self._links[name] = self._link(name, message, self._links.get(name))
         self.order.sources.update_link(self._links[name])
         self._touched(name)
-        if message.promotes is not None:
-            (self.unpromoted.discard if message.promotes else self.unpromoted.add)(message.number)
+        if message.promotes:
+            self.unpromoted.discard(message.number)
+        elif message.promotes is not None:
+            self.unpromoted.add(message.number)
         for (ip, prefix), assigned in content.items():
             self._set(Address(name, ip, prefix), assigned)
 
@@ -165,13 +170,16 @@ class Table:
         self._forget(message.number)
         self.order.forget(message.number)
         self._orphans.pop(message.number, None)
-        self.moved = {one: number for one, number in self.moved.items() if number != message.number}
+        self.moved = {
+            address: number for address, number in self.moved.items() if number != message.number
+        }
 
     def update_address(self, message: AddressMessage) -> None:
         """Record a new or updated address."""
         until = None if message.valid is None else self.now() + message.valid
-        flagged = message.flags & (TENTATIVE | DETECTION_FAILED)
-        serving = not flagged or bool(message.flags & OPTIMISTIC and flagged == TENTATIVE)
+        # During duplicate address detection, Linux uses only an optimistic address (RFC 4429).
+        detecting = message.flags & TENTATIVE and not message.flags & OPTIMISTIC
+        serving = not (detecting or message.flags & DETECTION_FAILED)
         label = message.label.partition(":")[2] or None  # the default label is the interface name
         if message.prefix == 32 and (message.anchor or self.anchor_index):
             self._record_anchor(message)
@@ -181,7 +189,7 @@ class Table:
             message.prefix,
             Assigned(until, label, message.marked, serving),
         )
-        self.revision += self.order.add(message)
+        self.revision += self.order.add(message)  # by 1 if a VIP has an unexpected scope
         self.subnet_routes.update(message)
 
     def remove_address(self, message: AddressMessage) -> None:
@@ -191,20 +199,21 @@ class Table:
         if others := tuple(anchor for anchor in anchors if anchor != message.anchor):
             if message.anchor is None:
                 self.order.remove(message.number, message.ip, message.prefix)
-            self.revision += others != anchors
+            if others != anchors:
+                self.revision += 1
             self.anchor_index.note(message.number, message.ip, others)
         else:
             self.remove(message.number, message.ip, message.prefix)
 
     def _record_anchor(self, message: AddressMessage) -> None:
-        known = (
-            self.anchor_index.of(message.number, message.ip)
-            if self.has(message.number, message.ip, 32)
-            else ()
-        )
-        if message.anchor not in known:
-            self.revision += bool(known)
-            self.anchor_index.note(message.number, message.ip, (*known, message.anchor))
+        """Record the anchor of a /32; it is broken unless Linux made the address its secondary."""
+        recorded: Anchors = ()
+        if self.has(message.number, message.ip, 32):
+            recorded = self.anchor_index.of(message.number, message.ip)
+        if message.anchor not in recorded:
+            if recorded:
+                self.revision += 1
+            self.anchor_index.note(message.number, message.ip, (*recorded, message.anchor))
         if message.anchor and not message.flags & SECONDARY:
             self.revision += 1
             self.anchor_index.broken.add(message.anchor)
@@ -215,15 +224,15 @@ class Table:
 
     def treats_alike(self, number: int, addresses: Sequence[Address]) -> bool:
         """Return whether one plan suits all of these IPv4 /32 addresses on one interface."""
-        special = (self.not_receiving, self.moved.keys())
-        return (
-            all(some.isdisjoint(addresses) for some in special if some)
-            and len(set(map(self._addresses.__contains__, addresses))) == 1
-            and (
-                not self.anchor_index
-                or len({self.anchor_index.of(number, one.ip) for one in addresses}) == 1
-            )
-        )
+        for special in (self.not_receiving, self.moved.keys()):
+            if special and not special.isdisjoint(addresses):
+                return False
+        presence = set(map(self._addresses.__contains__, addresses))
+        if len(presence) != 1:  # some are present, and some are not
+            return False
+        if not self.anchor_index:
+            return True
+        return len({self.anchor_index.of(number, address.ip) for address in addresses}) == 1
 
     def has_all(self, addresses: Iterable[Address]) -> bool:
         """Return whether all of these addresses are present."""
@@ -259,11 +268,11 @@ class Table:
             if anchored and address.prefix == 32:
                 self.anchor_index.note(number, address.ip, anchors)
             old = self._addresses.get(address)
-            how = assigned._replace(label=old.label) if old else assigned
+            attributes = assigned._replace(label=old.label) if old else assigned
             if address.interface == name:
-                self._set(address, how)
+                self._set(address, attributes)
             else:
-                self.assign(number, address.ip, address.prefix, how)
+                self.assign(number, address.ip, address.prefix, attributes)
 
     def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
         """Record that flip has removed these addresses."""
@@ -295,7 +304,8 @@ class Table:
 
     def _set(self, address: Address, assigned: Assigned) -> None:
         old = self._addresses.get(address)
-        if assigned.serving is not (old is None or old.serving):
+        was_serving = old is None or old.serving  # a new address is expected to serve
+        if assigned.serving is not was_serving:
             self.revision += 1
         if old is None:
             others = self._places.get(address.ip)
@@ -323,15 +333,17 @@ class Table:
         self.revision += 1
         self._touched(name)
         self.unpromoted.discard(number)
-        assigned_here = [one for one in self._addresses if one.interface == name]
-        dropped = {(one.ip, one.prefix): self._drop(one) for one in assigned_here}
-        return {key: assigned for key, assigned in dropped.items() if assigned}
+        assigned_here = [address for address in self._addresses if address.interface == name]
+        dropped = {(address.ip, address.prefix): self._drop(address) for address in assigned_here}
+        return {place: assigned for place, assigned in dropped.items() if assigned}
 
     def _link(self, name: str, message: LinkMessage, old: Link | None) -> Link:
-        mac = message.mac if message.mac is not None else old.mac if old else b""
+        """Return the interface in a message; omitted hardware addresses keep their old values."""
+        old_mac = old.mac if old else b""
+        old_broadcast = old.broadcast if old else BROADCAST
+        mac = old_mac if message.mac is None else message.mac
+        broadcast = old_broadcast if message.broadcast is None else message.broadcast
         silent = message.flags & (LOOPBACK | NO_ARP)
-        known = old.broadcast if old else BROADCAST
-        broadcast = message.broadcast if message.broadcast is not None else known
         size = SIZES.get(message.hardware)
         announces = size is not None and len(mac) == len(broadcast) == size and not silent
         up = bool(message.flags & UP and message.flags & RUNNING)

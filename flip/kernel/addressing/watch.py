@@ -150,6 +150,7 @@ class KernelWatch:
             self._dumping = False
 
     async def _list(self) -> None:
+        """Replace the table with a dump, without losing the changes that happen meanwhile."""
         # After an overflow, the kernel drops notifications until the queue is empty. The queued
         # ones predate the dump, and replaying them on top of it would resurrect deleted addresses.
         self.drain()
@@ -253,30 +254,34 @@ class ChangeNotifier:
     async def _notify(self) -> None:
         while self._touched:
             await self._pace.checkpoint()
-            for what in list(islice(self._touched, AT_ONCE)):
-                if what not in self._touched:
+            for subject in list(islice(self._touched, AT_ONCE)):
+                if subject not in self._touched:
                     break  # an observer has closed this notifier
-                del self._touched[what]
-                self._compare(what)
+                del self._touched[subject]
+                self._compare(subject)
         self._notifying = False
 
-    def _compare(self, what: Address | str) -> None:
-        if isinstance(what, str):
-            link = self._links.get(what)
-            if link == self._reported_links.get(what):
-                return
-            if link is None:
-                del self._reported_links[what]
-            else:
-                self._reported_links[what] = link
-            self._each(lambda observer: observer.link_changed(what, link))
-        elif (assigned := self._addresses.get(what)) is None:
-            if what in self._reported_addresses:
-                self._reported_addresses.discard(what)
-                self._each(lambda observer: observer.vanished(what))
-        elif what not in self._reported_addresses:
-            self._reported_addresses.add(what)
-            self._each(lambda observer: observer.appeared(what, assigned))
+    def _compare(self, subject: Address | str) -> None:
+        """Notify the observers if an address or a named interface differs from the last report."""
+        if isinstance(subject, str):
+            self._compare_link(subject)
+        elif (assigned := self._addresses.get(subject)) is None:
+            if subject in self._reported_addresses:
+                self._reported_addresses.discard(subject)
+                self._each(lambda observer: observer.vanished(subject))
+        elif subject not in self._reported_addresses:
+            self._reported_addresses.add(subject)
+            self._each(lambda observer: observer.appeared(subject, assigned))
+
+    def _compare_link(self, name: str) -> None:
+        link = self._links.get(name)
+        if link == self._reported_links.get(name):
+            return
+        if link is None:
+            del self._reported_links[name]
+        else:
+            self._reported_links[name] = link
+        self._each(lambda observer: observer.link_changed(name, link))
 
     def _each(self, notify: Callable[[AddressObserver], None]) -> None:
         for observer in self._observers:
@@ -292,7 +297,8 @@ class LinkWatch:
     def __init__(self, reactor: Any) -> None:
         pace = TimeSlicer(reactor)
         netlink = HostSockets().netlink
-        self._table = table = Table(reactor.seconds, lambda what: self._notifier.touched(what))
+        table = Table(reactor.seconds, lambda subject: self._notifier.touched(subject))
+        self._table = table
         self._notifier = ChangeNotifier(reactor, pace, table.addresses, table.links)
         self._exchange = KernelRequests(
             reactor, pace, lambda: netlink(0), lambda: self._watch.mark_stale()

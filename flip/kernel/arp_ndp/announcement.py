@@ -51,6 +51,7 @@ class Gateways:
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
+        # By interface and IP version: when it was read, the gateways, and whether it is a router.
         self._known: dict[tuple[str, int], tuple[float, list[bytes], bool]] = {}
 
     def of(
@@ -62,19 +63,19 @@ class Gateways:
         """
         now = self._now()
         key = (interface, version)
-        read, gateways, routing = self._known.get(key, (-math.inf, [], False))
-        if now - read >= MOMENT:
+        read_at, gateways, is_router = self._known.get(key, (-math.inf, [], False))
+        if now - read_at >= MOMENT:
             if version == 4 and link is not None and link.table:
                 gateways = _in_vrf(link)
-                routing = False
+                is_router = False
             elif version == 4:
                 gateways = gateways4(interface)
-                routing = False
+                is_router = False
             else:
                 gateways = gateways6(interface)
-                routing = forwards(interface)
-            self._known[key] = now, gateways, routing
-        return gateways, routing
+                is_router = forwards(interface)
+            self._known[key] = now, gateways, is_router
+        return gateways, is_router
 
 
 def announcement(
@@ -87,52 +88,58 @@ def announcement(
 
     :raises AddressError: an address is invalid.
     """
-    places: dict[tuple[str, int], list[bytes]] = {}
+    places: dict[tuple[str, int], list[bytes]] = {}  # packed IPs, by interface and IP version
     for address in addresses:
         places.setdefault((address.interface, address.version), []).append(pack(address.ip))
     for kind in kinds:
-        for (interface, version), packed in places.items():
+        for (interface, version), packed_ips in places.items():
             link = links.get(interface)
             if link is not None and link.up and link.announces:
-                gateways, routing = known.of(interface, version, link)
-                if (parent := parent_of(interface, links)) != interface:  # it has the routes
-                    gateways = [*gateways, *known.of(parent, version, links[parent])[0]]
-                built = _frames(kind, version, packed, link, [*dict.fromkeys(gateways)], routing)
+                gateways, is_router = known.of(interface, version, link)
+                parent = parent_of(interface, links)
+                if parent != interface:  # a macvlan, whose parent has the routes
+                    parent_gateways, _ = known.of(parent, version, links[parent])
+                    gateways = [*gateways, *parent_gateways]
+                distinct_gateways = list(dict.fromkeys(gateways))
+                built = _frames(kind, version, packed_ips, link, distinct_gateways, is_router)
                 yield from zip(repeat(interface), built)
 
 
 def _frames(
     kind: AnnouncementKind,
     version: int,
-    packed: Sequence[bytes],
+    packed_ips: Sequence[bytes],
     link: Link,
     gateways: Sequence[bytes],
-    routing: bool,
+    is_router: bool,
 ) -> Iterable[bytes]:
+    """Return one kind of announcement for addresses of one IP version on one link."""
     mac = link.mac
     broadcast = link.broadcast
     if kind is AnnouncementKind.QUESTION:
         ask = frames.request_to if version == 4 else frames.solicitation_to
-        return (ask(mac, own, gateway, broadcast) for own in packed for gateway in gateways)
+        return (ask(mac, ip, gateway, broadcast) for ip in packed_ips for gateway in gateways)
     if version == 6:
         if kind is AnnouncementKind.REPLY:
             return ()
-        return (frames.unsolicited_advertisement(mac, own, routing, broadcast) for own in packed)
+        return (
+            frames.unsolicited_advertisement(mac, ip, is_router, broadcast) for ip in packed_ips
+        )
     build = (
         frames.gratuitous_request if kind is AnnouncementKind.REQUEST else frames.gratuitous_reply
     )
-    return frames.for_each(build(mac, packed[0], broadcast), mac, packed)
+    return frames.for_each(build(mac, packed_ips[0], broadcast), mac, packed_ips)
 
 
 def gateways4(interface: str) -> list[bytes]:
     """Return the distinct IPv4 gateways of an interface's routes."""
-    found = []
-    for line in _lines("/proc/net/route")[1:]:
-        fields = line.split()
-        if fields[0] == interface and int(fields[3], 16) & ROUTE_GATEWAY:
+    gateways = []
+    for line in _lines("/proc/net/route")[1:]:  # without the heading
+        device, _destination, gateway, flags, *_ = line.split()
+        if device == interface and int(flags, 16) & ROUTE_GATEWAY:
             # /proc prints the address as an integer in host byte order.
-            found.append(socket.htonl(int(fields[2], 16)).to_bytes(4, "big"))
-    return list(dict.fromkeys(found))
+            gateways.append(socket.htonl(int(gateway, 16)).to_bytes(4, "big"))
+    return list(dict.fromkeys(gateways))
 
 
 def _in_vrf(link: Link) -> list[bytes]:
@@ -144,15 +151,15 @@ def _in_vrf(link: Link) -> list[bytes]:
     try:
         with closing(HostSockets().netlink(0)) as sock:
             sock.send(frame(route_dump(family=socket.AF_INET, table=link.table), 1))
-            found = [
+            gateways = [
                 bytes(route[GATEWAY])
                 for route in islice(_routes(sock), ROUTES)
                 if GATEWAY in route
-                and all(bytes(route.get(one, b"")) == wanted[one] for one in wanted)
+                and all(bytes(route.get(kind, b"")) == value for kind, value in wanted.items())
             ]
     except (OSError, MalformedMessage):
         return []  # the gratuitous packets must still leave
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(gateways))
 
 
 def _routes(sock: Sock) -> Iterator[dict[int, memoryview]]:
@@ -165,12 +172,13 @@ def _routes(sock: Sock) -> Iterator[dict[int, memoryview]]:
 
 def gateways6(interface: str) -> list[bytes]:
     """Return the distinct IPv6 gateways of an interface's routes."""
-    found = []
+    gateways = []
     for line in _lines("/proc/net/ipv6_route"):
-        fields = line.split()
-        if fields[9] == interface and int(fields[8], 16) & ROUTE_GATEWAY:
-            found.append(bytes.fromhex(fields[4]))
-    return list(dict.fromkeys(found))
+        # Omitted: the destination and the source with their lengths; the metric and two counters.
+        _, _, _, _, gateway, _, _, _, flags, device, *_ = line.split()
+        if device == interface and int(flags, 16) & ROUTE_GATEWAY:
+            gateways.append(bytes.fromhex(gateway))
+    return list(dict.fromkeys(gateways))
 
 
 def forwards(interface: str) -> bool:

@@ -11,22 +11,38 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 
+_ETHERTYPE_IPV4 = 0x0800
 ETHERTYPE_ARP = 0x0806
 ETHERTYPE_RARP = 0x8035
 ETHERTYPE_IPV6 = 0x86DD
 BROADCAST = b"\xff" * 6  # Ethernet; each InfiniBand interface has its own
-ETHERNET, INFINIBAND = 1, 32  # hardware types, the same in ARP and in netlink
+# Hardware types, the same in ARP and in netlink.
+ETHERNET = 1
+INFINIBAND = 32
 SIZES = {ETHERNET: 6, INFINIBAND: 20}  # hardware address lengths in bytes
-REQUEST, REPLY, REVERSE_REQUEST = 1, 2, 3  # ARP operations
+# ARP operations.
+REQUEST = 1
+REPLY = 2
+REVERSE_REQUEST = 3
+
 ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
-# followed by the target's last 3 bytes
+# The prefix of a solicited-node multicast address, which ends with the target's last 3 bytes.
 SOLICITED_NODE = bytes.fromhex("ff0200000000000000000001ff")
 ICMPV6 = 58
 NEIGHBOUR_SOLICITATION = 135
 NEIGHBOUR_ADVERTISEMENT = 136
 CS6 = 0xC0  # network control traffic class (RFC 4594), to avoid queueing behind bulk traffic
-SOURCE_LINK_LAYER, TARGET_LINK_LAYER = 1, 2  # options
-ROUTER, SOLICITED, OVERRIDE = 1 << 31, 1 << 30, 1 << 29  # flags of an advertisement
+# Types of neighbour discovery options.
+SOURCE_LINK_LAYER = 1
+TARGET_LINK_LAYER = 2
+# Flags of an advertisement.
+ROUTER = 1 << 31
+SOLICITED = 1 << 30
+OVERRIDE = 1 << 29
+
+_ARP_HEADER = struct.Struct("!HHBBH")  # hardware type, protocol, their address lengths, operation
+_DISCOVERY_HEADER = struct.Struct("!BBHI")  # ICMPv6 type, code, checksum, flags
+_IPV6_HEADER = struct.Struct("!IHBB")  # version and class, payload length, next header, hop limit
 
 
 class CookedFrame(bytes):
@@ -56,11 +72,10 @@ def arp(
 ) -> bytes:
     """Return an ARP packet as a broadcast frame."""
     hardware = INFINIBAND if len(mac) == SIZES[INFINIBAND] else ETHERNET
-    kinds = struct.pack("!HHBBH", hardware, 0x0800, len(mac), 4, operation)
-    payload = kinds + mac + sender + target_mac + target
-    return _framed(
-        broadcast, mac, ETHERTYPE_RARP if operation == REVERSE_REQUEST else ETHERTYPE_ARP, payload
-    )
+    header = _ARP_HEADER.pack(hardware, _ETHERTYPE_IPV4, len(mac), 4, operation)
+    payload = header + mac + sender + target_mac + target
+    ethertype = ETHERTYPE_RARP if operation == REVERSE_REQUEST else ETHERTYPE_ARP
+    return _framed(broadcast, mac, ethertype, payload)
 
 
 def gratuitous_request(mac: bytes, address: bytes, broadcast: bytes = BROADCAST) -> bytes:
@@ -80,8 +95,12 @@ def reverse_request(mac: bytes) -> bytes:
 
 def for_each(gratuitous: bytes, mac: bytes, addresses: Iterable[bytes]) -> Iterator[bytes]:
     """Copy a gratuitous ARP frame for each address, replacing its sender and target IP."""
-    around = gratuitous[: -8 - len(mac)], gratuitous[-4 - len(mac) : -4], b""
-    return map(type(gratuitous), (address.join(around) for address in addresses))
+    # The frame ends with the sender's IP (4 bytes), the target's MAC and the target's IP (4 bytes).
+    before_sender_ip = gratuitous[: -8 - len(mac)]
+    target_mac = gratuitous[-4 - len(mac) : -4]
+    around_ips = (before_sender_ip, target_mac, b"")
+    frame_type = type(gratuitous)  # a `CookedFrame` must stay one
+    return map(frame_type, (address.join(around_ips) for address in addresses))
 
 
 def request_to(mac: bytes, address: bytes, neighbour: bytes, broadcast: bytes = BROADCAST) -> bytes:
@@ -101,7 +120,7 @@ def unsolicited_advertisement(
         advertises without the router flag.
     """
     flags = OVERRIDE | (ROUTER if router else 0)
-    body = struct.pack("!BBHI", NEIGHBOUR_ADVERTISEMENT, 0, 0, flags) + address
+    body = _DISCOVERY_HEADER.pack(NEIGHBOUR_ADVERTISEMENT, 0, 0, flags) + address
     return discovery(mac, address, ALL_NODES, body + _option(TARGET_LINK_LAYER, mac), broadcast)
 
 
@@ -109,7 +128,7 @@ def solicitation_to(
     mac: bytes, address: bytes, neighbour: bytes, broadcast: bytes = BROADCAST
 ) -> bytes:
     """Return a neighbour solicitation from `address`, the IPv6 equivalent of `request_to`."""
-    body = struct.pack("!BBHI", NEIGHBOUR_SOLICITATION, 0, 0, 0) + neighbour
+    body = _DISCOVERY_HEADER.pack(NEIGHBOUR_SOLICITATION, 0, 0, 0) + neighbour
     destination = SOLICITED_NODE + neighbour[-3:]
     return discovery(mac, address, destination, body + _option(SOURCE_LINK_LAYER, mac), broadcast)
 
@@ -123,6 +142,7 @@ def checksum(data: bytes) -> int:
 
 
 def _option(kind: int, mac: bytes) -> bytes:
+    """Return a link-layer address option: its type, its length in units of 8 bytes, the MAC."""
     padding = -(2 + len(mac)) % 8  # for InfiniBand it precedes the address (RFC 4391, 9.3)
     return bytes((kind, (2 + padding + len(mac)) // 8)) + bytes(padding) + mac
 
@@ -133,18 +153,17 @@ def discovery(
     """Return a neighbour discovery message as a multicast frame, with its checksum filled in."""
     pseudo_header = source + destination + struct.pack("!II", len(message), ICMPV6)
     total = checksum(pseudo_header + message)
-    message = message[:2] + total.to_bytes(2, "big") + message[4:]
+    message = message[:2] + total.to_bytes(2, "big") + message[4:]  # the checksum field
     # The hop limit must be 255: neighbours drop messages that may have crossed a router.
-    header = (
-        struct.pack("!IHBB", 6 << 28 | CS6 << 20, len(message), ICMPV6, 255) + source + destination
-    )
-    return _framed(_group(destination, broadcast), mac, ETHERTYPE_IPV6, header + message)
+    header = _IPV6_HEADER.pack(6 << 28 | CS6 << 20, len(message), ICMPV6, 255)
+    packet = header + source + destination + message
+    return _framed(_group(destination, broadcast), mac, ETHERTYPE_IPV6, packet)
 
 
 def _group(destination: bytes, broadcast: bytes) -> bytes:
     """Return the hardware address of an IPv6 multicast group."""
     if len(broadcast) == len(BROADCAST):
-        return b"\x33\x33" + destination[-4:]
+        return b"\x33\x33" + destination[-4:]  # Ethernet: RFC 2464, 7
     # RFC 4391, 4: the scope and the partition are those of the interface's broadcast group.
     scope = 0x10 | broadcast[5] & 0x0F
     partition = broadcast[8:10]

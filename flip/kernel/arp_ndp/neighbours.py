@@ -18,10 +18,11 @@ from flip.kernel.netlink.rtnetlink import (
     unpack,
 )
 
-GET_NEIGHBOUR = 30
-NEIGHBOUR_HEADER = struct.Struct("=B3xiHBB")  # family, interface, state, flags, type
-DESTINATION, LINK_LAYER = 1, 2  # attributes
-NO_ARP = 0x40  # the state of an entry that is not a host, such as a multicast group
+GET_NEIGHBOUR = 30  # RTM_GETNEIGH
+NEIGHBOUR_HEADER = struct.Struct("=B3xiHBB")  # ndmsg: family, interface, state, flags, type
+DESTINATION = 1  # the attribute NDA_DST
+LINK_LAYER = 2  # the attribute NDA_LLADDR
+NO_ARP = 0x40  # NUD_NOARP, the state of an entry that is not a host, such as a multicast group
 ALL = Request(GET_NEIGHBOUR, DUMP, NEIGHBOUR_HEADER.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
 
 
@@ -49,8 +50,8 @@ def _ip_on(interfaces: Collection[int], message: Message) -> str | None:
 
 
 def _ip_of(mac: str, message: Message) -> str | None:
-    family = unpack(NEIGHBOUR_HEADER, message.payload)[0]
-    found = attributes(message.payload[NEIGHBOUR_HEADER.size :])
-    if family not in FAMILIES or bytes(found.get(LINK_LAYER, b"")).hex(":") != mac:
+    family, *_ = unpack(NEIGHBOUR_HEADER, message.payload)
+    fields = attributes(message.payload[NEIGHBOUR_HEADER.size :])
+    if family not in FAMILIES or bytes(fields.get(LINK_LAYER, b"")).hex(":") != mac:
         return None
-    return format_ip(family, found[DESTINATION])
+    return format_ip(family, fields[DESTINATION])

@@ -45,7 +45,8 @@ class Packets:
         """
         failed: dict[str, AddressError] = {}
         for frame in frames:
-            if frame[0] in failed:
+            interface = frame[0]
+            if interface in failed:
                 continue
             if self._pace.exhausted:
                 await self._pace.checkpoint()
@@ -53,11 +54,12 @@ class Packets:
                 if not self._sent(frame):
                     await self._send_later(frame)
             except AddressError as error:
-                failed[frame[0]] = error
+                failed[interface] = error
         if failed:
             raise next(iter(failed.values()))
 
     async def _send_later(self, frame: Frame) -> None:
+        interface, _ = frame
         deadline = self._reactor.seconds() + LIMIT
         while True:
             await deferLater(self._reactor, PAUSE)
@@ -65,7 +67,7 @@ class Packets:
                 return
             if self._reactor.seconds() >= deadline:
                 raise AddressError(
-                    f"Cannot send on {frame[0]}: its transmit queue stayed full for {LIMIT} s.",
+                    f"Cannot send on {interface}: its transmit queue stayed full for {LIMIT} s.",
                     errno.ENOBUFS,
                 )
 
@@ -79,5 +81,6 @@ class Packets:
             if error.errno in FULL:
                 return False
             if error.errno not in GONE:
-                raise socket_error(f"Cannot send on {frame[0]}", error) from error
+                interface, _ = frame
+                raise socket_error(f"Cannot send on {interface}", error) from error
         return True

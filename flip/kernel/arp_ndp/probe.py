@@ -28,10 +28,13 @@ RANGES = 16  # of IPv4 addresses in the socket filter, which runs for every ARP 
 READ = 256  # frames read per event-loop iteration
 LONGEST_BACKLOG = 100  # iterations for which unread frames can postpone a timeout, as in a flood
 SIZE = 256  # bytes read per frame or message; all relevant fields are in the first 100
-ARP = struct.Struct("!14x HHBBH 6s4s6s4s")  # an Ethernet header, then an ARP packet (RFC 826)
+# An Ethernet header (skipped), then an ARP packet (RFC 826): the four fields of `ARP_START`, the
+# operation, the sender's MAC and IP, and the target's MAC and IP.
+ARP = struct.Struct("!14x HHBBH 6s4s6s4s")
 ARP_START = (1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
 ADVERTISEMENT = struct.Struct("!BBH I 16s")  # kind, code, checksum, flags, target
-HOP_LIMIT, PACKET_INFO = 52, 50  # IPV6_HOPLIMIT, IPV6_PKTINFO
+HOP_LIMIT = 52  # IPV6_HOPLIMIT
+PACKET_INFO = 50  # IPV6_PKTINFO
 PLACE = struct.Struct("=16xI")  # in6_pktinfo: an address (skipped), then the interface index
 _Place = tuple[str, bytes, bool]  # an interface name, a packed IP, and whether only replies count
 LINK_LOCAL_HOPS = 255  # a routed packet has a lower hop limit (RFC 4861, 7.1.2)
@@ -42,14 +45,16 @@ def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
 
     :raises AddressError: the address is invalid.
     """
-    asked = pack(address.ip)
+    target = pack(address.ip)
     if source is not None:
         request = frames.request_to if address.version == 4 else frames.solicitation_to
-        return address.interface, request(mac, pack(source), asked)
+        return address.interface, request(mac, pack(source), target)
     if address.version == 4:
-        return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), asked)
-    body = struct.pack("!BBHI", frames.NEIGHBOUR_SOLICITATION, 0, 0, 0) + asked
-    destination = frames.SOLICITED_NODE + asked[-3:]
+        return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), target)
+    body = (
+        struct.pack("!BBHI", frames.NEIGHBOUR_SOLICITATION, 0, 0, 0) + target
+    )  # see ADVERTISEMENT
+    destination = frames.SOLICITED_NODE + target[-3:]
     return address.interface, frames.discovery(mac, bytes(16), destination, body)
 
 
@@ -57,7 +62,7 @@ def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:
     """Return the sender's MAC and IPv4 address from any ARP frame, or None if it has none."""
     if len(frame) < ARP.size:
         return None
-    *start, _, mac, sender, _, _ = ARP.unpack_from(frame)
+    *start, _operation, mac, sender, _target_mac, _target = ARP.unpack_from(frame)
     return (mac, sender) if tuple(start) == ARP_START and sender != bytes(4) else None
 
 
@@ -72,16 +77,18 @@ def read_solicitation(message: bytes) -> tuple[bytes, bytes] | None:
 
 
 def _read_discovery(message: bytes, wanted: int, option: int) -> tuple[bytes, bytes] | None:
+    """Return the MAC in an option, and the target, if a message has the wanted ICMPv6 type."""
     if len(message) < ADVERTISEMENT.size:
         return None
     kind, code, _, _, target = ADVERTISEMENT.unpack_from(message)
     if kind != wanted or code != 0:
         return None
-    at = ADVERTISEMENT.size
-    while at + 8 <= len(message) and message[at + 1]:
-        if message[at] == option:
-            return message[at + 2 : at + 8], target
-        at += 8 * message[at + 1]
+    # Each option has a type, a length in units of 8 bytes, and here a MAC. Length 0 is invalid.
+    offset = ADVERTISEMENT.size
+    while offset + 8 <= len(message) and message[offset + 1]:
+        if message[offset] == option:
+            return message[offset + 2 : offset + 8], target
+        offset += 8 * message[offset + 1]
     return None  # a reply to a multicast solicitation has the option (RFC 4861, 7.2.4)
 
 
@@ -91,7 +98,8 @@ def covering(ips: Collection[str]) -> list[tuple[int, int]]:
     if not numbers:
         return []
     gaps = [(low, high) for low, high in pairwise(numbers) if high - low > 1]
-    widest = sorted(gaps, key=lambda gap: gap[0] - gap[1])[: RANGES - 1]
+    widest = sorted(gaps, key=lambda gap: gap[1] - gap[0], reverse=True)[: RANGES - 1]
+    # The ranges lie between the widest gaps, so the edges alternate between first and last IP.
     edges = [numbers[0], *(edge for gap in sorted(widest) for edge in gap), numbers[-1]]
     return list(zip(edges[::2], edges[1::2], strict=True))
 
@@ -119,7 +127,7 @@ class PendingProbes:
         self._timers = Timers(reactor)
         self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
         self.catch_up: list[Callable[[], bool]] = []  # read frames; return whether none is left
-        self._postponed = 0
+        self._postponed = 0  # iterations for which unread frames have delayed the timeouts
         self.ranges: list[tuple[int, int]] = []
         self.watches_ipv6 = False
         self.requested: Callable[[str, bytes, bytes], None] | None = None
@@ -128,7 +136,8 @@ class PendingProbes:
 
     def watch(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Implement `flip.kernel.interface.Kernel.overhear`."""
-        self.ranges, self.watches_ipv6 = covering(ips), any(":" in ip for ip in ips)
+        self.ranges = covering(ips)
+        self.watches_ipv6 = any(":" in ip for ip in ips)
         self._heard = heard
         self._listen(bool(self._waiting))
 
@@ -160,7 +169,9 @@ class PendingProbes:
         if not self._waiting:
             self._listen(True)
         self._waiting.setdefault(key, []).append(answered)
-        (sent or succeed(None)).addCallback(self._start_timeout, key, answered)
+        if sent is None:
+            sent = succeed(None)
+        sent.addCallback(self._start_timeout, key, answered)
         return answered
 
     def _start_timeout(self, _: None, key: _Place, answered: Deferred[str | None]) -> None:
@@ -175,15 +186,18 @@ class PendingProbes:
 
         :param reply: whether the claim is a reply to this host.
         """
-        own = [link.name for link in self._links.values() if link.mac == mac]
-        if not all(map(is_macvlan, own)):
+        own_links = [link.name for link in self._links.values() if link.mac == mac]
+        if not all(map(is_macvlan, own_links)):
             return
-        if interface in own:
+        if interface in own_links:
             interface = parent_of(interface, self._links)
-        if (interface, ip, False) not in self._waiting:
+        any_claim = (interface, ip, False)
+        if any_claim not in self._waiting:
             self.overhear(interface, ip, claimed=True)
-        for key in dict.fromkeys([(interface, ip, False), (interface, ip, reply)]):
-            self._end(key, self._waiting.get(key, []), mac.hex(":"))
+        self._end(any_claim, self._waiting.get(any_claim, []), mac.hex(":"))
+        if reply:
+            only_replies = (interface, ip, True)
+            self._end(only_replies, self._waiting.get(only_replies, []), mac.hex(":"))
 
     def close(self) -> None:
         """Complete all probes with None; the caller closes the readers next."""
@@ -204,13 +218,15 @@ class PendingProbes:
             return
         if all(emptied):
             self._postponed = 0
-        while self._asked and self._asked[0][0] <= now:
-            _, key, answered = self._asked.popleft()
+        while self._asked:
+            deadline, key, answered = self._asked[0]
+            if deadline > now:
+                self._timers.by(deadline, self._expire)
+                return
+            self._asked.popleft()
             if not answered.called:
                 self._forget(key, answered)
                 answered.callback(None)
-        if self._asked:
-            self._timers.by(self._asked[0][0], self._expire)
 
     def _end(self, key: _Place, waiting: list[Deferred[str | None]], mac: str | None) -> None:
         for answered in list(waiting):
@@ -251,6 +267,7 @@ class _ReplyReader(Reader):
             self._received(data, ancillary, sender)
 
     def _catch_up(self) -> bool:
+        """Read the queued frames before a probe times out; return whether none is left."""
         self.doRead()
         return self._emptied
 
@@ -274,19 +291,21 @@ class ArpReader(_ReplyReader):
     def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
         if len(data) < ARP.size:
             return
+        interface = sender[0]
         *_, operation, mac, _, _, target = ARP.unpack_from(data)
         broadcast = data.startswith(frames.BROADCAST)
         claim = read_arp(data)
         if claim is not None:
+            _, sender_ip = claim
             # A gratuitous reply names its sender as the target too.
-            reply = operation == frames.REPLY and target != claim[1]
-            self._asked.hear(sender[0], *claim, reply=reply)
+            reply = operation == frames.REPLY and target != sender_ip
+            self._asked.hear(interface, mac, sender_ip, reply=reply)
             if broadcast:
-                self._asked.overhear(sender[0], target, claimed=False)
+                self._asked.overhear(interface, target, claimed=False)
         if self._asked.requested and broadcast and operation == frames.REQUEST:
-            self._asked.requested(sender[0], mac, target)
+            self._asked.requested(interface, mac, target)
         if self._asked.token_heard and (token := tokens.in_arp(data)):
-            self._asked.token_heard(sender[0], format_ip(socket.AF_INET, target), token)
+            self._asked.token_heard(interface, format_ip(socket.AF_INET, target), token)
 
 
 class AdvertisementReader(_ReplyReader):
@@ -307,17 +326,22 @@ class AdvertisementReader(_ReplyReader):
         super().__init__(reactor, sock, asked)
 
     def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
-        about = {kind: value for _, kind, value in ancillary}
-        place = about.get(PACKET_INFO, b"")
-        name = self._names(PLACE.unpack(place)[0]) if len(place) == PLACE.size else None
-        if name is None or about.get(HOP_LIMIT) != struct.pack("=i", LINK_LOCAL_HOPS):
+        control_messages = {kind: value for _, kind, value in ancillary}
+        packet_info = control_messages.get(PACKET_INFO, b"")
+        interface = (
+            self._names(PLACE.unpack(packet_info)[0]) if len(packet_info) == PLACE.size else None
+        )
+        if interface is None or control_messages.get(HOP_LIMIT) != struct.pack(
+            "=i", LINK_LOCAL_HOPS
+        ):
             return
         if claim := read_advertisement(data):
-            flags = ADVERTISEMENT.unpack_from(data)[3]
-            self._asked.hear(name, *claim, reply=bool(flags & frames.SOLICITED))
+            _, _, _, flags, _ = ADVERTISEMENT.unpack_from(data)
+            self._asked.hear(interface, *claim, reply=bool(flags & frames.SOLICITED))
         request = read_solicitation(data)
-        if request and self._asked.requested and place.startswith(frames.SOLICITED_NODE):
-            self._asked.requested(name, *request)
+        # The packet info begins with the destination, which tells multicast from unicast.
+        if request and self._asked.requested and packet_info.startswith(frames.SOLICITED_NODE):
+            self._asked.requested(interface, *request)
         if self._asked.token_heard and (token := tokens.in_discovery(data)):
-            target = ADVERTISEMENT.unpack_from(data)[4]
-            self._asked.token_heard(name, format_ip(socket.AF_INET6, target), token)
+            _, _, _, _, target = ADVERTISEMENT.unpack_from(data)
+            self._asked.token_heard(interface, format_ip(socket.AF_INET6, target), token)

@@ -1,7 +1,8 @@
 """Builds and reads ARP and neighbour discovery frames that carry a token for a peer.
 
 The token follows the ARP packet, like padding, or is in an experimental option (RFC 4727). Other
-hosts ignore both.
+hosts ignore both. With tokens, a node challenges its peer to prove that it still serves a VIP; see
+`flip.addresses.yielding`.
 """
 
 from __future__ import annotations
@@ -50,6 +51,7 @@ def link_local_source(link: Link, addresses: Mapping[Address, Assigned]) -> byte
         is_own = assigned.until is None and not assigned.marked
         if is_own and address.interface == link.name and address.ip.startswith("fe80:"):
             return pack(address.ip)
+    # Modified EUI-64: the universal/local bit is inverted, and ff:fe is inserted in the middle.
     identifier = bytes((link.mac[0] ^ 2,)) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
     return pack("fe80::")[:8] + identifier  # RFC 4291, appendix A
 
@@ -65,4 +67,5 @@ def in_discovery(message: bytes) -> bytes | None:
 
 
 def _after(prefix: bytes, data: bytes) -> bytes | None:
+    """Return the token that follows a prefix, or None if the data does not start with it."""
     return data[len(prefix) :][:TOKEN_SIZE] if data.startswith(prefix) else None

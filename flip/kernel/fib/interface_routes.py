@@ -44,6 +44,7 @@ class InterfaceRoutes:
         return destination is not None
 
     def _search(self, number: int, version: int) -> str | None:
+        """Dump the routes through an interface, up to the first useful one; see `_destination`."""
         family = socket.AF_INET if version == 4 else socket.AF_INET6
         with closing(self._sockets.netlink(0)) as sock:
             sock.send(frame(route_dump(family=family, interface=number), 1))
@@ -68,4 +69,5 @@ def _destination(message: Message) -> str | None:
     network = ip_network((packed, prefix), strict=False)
     if network.is_link_local or network.is_multicast or network.is_loopback:
         return None
-    return str(network[network.num_addresses // 2])
+    middle = network[network.num_addresses // 2]
+    return str(middle)

@@ -1,4 +1,4 @@
-"""Computes the changes that turn the installed routes and rules into the wanted ones. Pure.
+"""Computes the changes that turn the installed routes and rules into the wanted ones.
 
 Linux evaluates the entries of one `slot` in list order. It can insert a route at either end of the
 list, and a rule only at the back. A deletion removes the first match, and treats an omitted
@@ -28,11 +28,11 @@ def installed_as(entry: Entry, state: RoutingState) -> tuple[Entry, ...]:
     """
     if isinstance(entry, Rule) or entry.metric:
         return (entry,)
-    free = entry._replace(metric=FREE_METRIC)
+    at_free_metric = entry._replace(metric=FREE_METRIC)
     if entry not in state.contested:
-        return (free,)
+        return (at_free_metric,)
     halves = () if state.suppresses_prefixes else _halves(entry)
-    return (free, *halves) if halves else (entry,)
+    return (at_free_metric, *halves) if halves else (entry,)
 
 
 def identity(entry: Entry) -> Entry:
@@ -60,10 +60,13 @@ def plan_changes(installed: Iterable[Entry], wanted: Iterable[Entry]) -> list[Re
     before = _by_slot(installed)
     after = _by_slot(wanted)
     changes: list[Reroute] = []
-    for key, entries in sorted(after.items(), key=lambda item: _stage(item[1][0])):
+    for key in sorted(after, key=lambda key: _stage(after[key][0])):
+        entries = after[key]
         arrange = _arrange_rules if isinstance(entries[0], Rule) else _arrange_routes
         changes += arrange(before.pop(key, []), entries)
-    return changes + [Reroute(one, False) for entries in before.values() for one in entries]
+    for unwanted in before.values():
+        changes += [Reroute(entry, there=False) for entry in unwanted]
+    return changes
 
 
 def slot(entry: Entry) -> Hashable:
@@ -88,55 +91,61 @@ def _by_slot(entries: Iterable[Entry]) -> dict[Hashable, list[Entry]]:
 
 def _stage(entry: Entry) -> int:
     """Sort direct routes before the gateways they reach, and routes before rules."""
-    return 2 if isinstance(entry, Rule) else int(entry.via is not None)
+    if isinstance(entry, Rule):
+        return 2
+    return 0 if entry.via is None else 1
 
 
 def _arrange_rules(installed: list[Entry], wanted: list[Entry]) -> list[Reroute]:
     """Append before deleting: Linux allows duplicate rules, so a rule that moves has no gap."""
     kept, surplus = _keep(installed, wanted)
-    added = [Reroute(one, True, last=True) for one in wanted[kept:]]
-    return added + [Reroute(one, False) for one in surplus]
+    added = [Reroute(rule, there=True, last=True) for rule in wanted[kept:]]
+    return added + [Reroute(rule, there=False) for rule in surplus]
 
 
 def _arrange_routes(installed: list[Entry], wanted: list[Entry]) -> list[Reroute]:
     """Keep the foremost route that stays, and insert the others before and behind it."""
     present = set(installed)
-    first = next((at for at, one in enumerate(wanted) if one in present), 0)
+    first = next((position for position, route in enumerate(wanted) if route in present), 0)
     kept, surplus = _keep(installed, wanted[first:])
     front = wanted[:first]
     back = wanted[first + kept :]
     # At metric 0 the host has a route too, and an appended one would end up behind it.
-    if not kept or any(isinstance(one, Route) and not one.metric for one in back):
+    if not kept or any(isinstance(route, Route) and not route.metric for route in back):
         surplus = installed
         front = wanted
         back = []
     return [
-        *(Reroute(one, False) for one in surplus),
-        *(Reroute(one, True) for one in reversed(front)),
-        *(Reroute(one, True, last=True) for one in back),
+        *(Reroute(route, there=False) for route in surplus),
+        *(Reroute(route, there=True) for route in reversed(front)),
+        *(Reroute(route, there=True, last=True) for route in back),
     ]
 
 
 def _keep(installed: Sequence[Entry], wanted: Sequence[Entry]) -> tuple[int, list[Entry]]:
     """Return how many leading wanted entries can stay in place, and which entries to delete."""
-    places: list[int] = []
-    for at, entry in enumerate(installed):
+    places: list[int] = []  # the positions in `installed` of the entries that stay
+    for position, entry in enumerate(installed):
         if len(places) < len(wanted) and entry == wanted[len(places)]:
-            places.append(at)
+            places.append(position)
+    # An entry that a deletion would hit must go too, which can endanger further ones.
     while True:
         surplus = sorted(set(range(len(installed))).difference(places))
         safe = _undisturbed(installed, places, surplus)
         if safe == places:
-            return len(places), [installed[at] for at in surplus]
+            return len(places), [installed[position] for position in surplus]
         places = safe
 
 
 def _undisturbed(installed: Sequence[Entry], places: list[int], surplus: list[int]) -> list[int]:
     """Return the leading places that no deletion of a surplus entry would hit by mistake."""
-    last = {installed[at]: at for at in surplus}
+    last_deleted = {installed[position]: position for position in surplus}
 
-    def is_safe(at: int) -> bool:
-        return all(last.get(one, at) <= at for one in _matched_by(installed[at]))
+    def is_safe(position: int) -> bool:
+        return all(
+            last_deleted.get(deleted, position) <= position
+            for deleted in _matched_by(installed[position])
+        )
 
     return list(takewhile(is_safe, places)) if surplus else places
 
@@ -150,5 +159,6 @@ def _matched_by(entry: Entry) -> list[Entry]:
     else:
         omitted = {"via": None, "src": None, "mtu": 0, "mtu_locked": False}
         omitted["onlink"] = not entry.onlink  # a deletion ignores it
+    # Such an entry has, in each field, either the same value or the one that acts as a wildcard.
     choices = [{value, omitted.get(field, value)} for field, value in entry._asdict().items()]
     return [type(entry)(*values) for values in product(*choices)]

@@ -63,14 +63,22 @@ from flip.kernel.netlink.rtnetlink import (
 from flip.kernel.readers import NetlinkReader, TimeSlicer
 from flip.kernel.sockets import Sockets, listen_to_routing, socket_error
 
-# Multicast groups for IPv4 and IPv6 routes and rules.
+# The multicast groups RTNLGRP_IPV4_ROUTE, _IPV6_ROUTE, _IPV4_RULE and _IPV6_RULE.
 GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
-METRICS, LOCKED, MTU = 8, 1, 2  # RTA_METRICS, which nests RTAX_LOCK and RTAX_MTU
-SOURCE_NETWORK, INPUT, OUTPUT, FWMARK, FWMASK = 2, 3, 17, 10, 16  # attributes of rules
+METRICS = 8  # RTA_METRICS, which nests the next two
+LOCKED = 1  # RTAX_LOCK, with one bit for each locked metric
+MTU = 2  # RTAX_MTU
+# Attributes of rules.
+SOURCE_NETWORK = 2  # FRA_SRC
+INPUT = 3  # FRA_IIFNAME
+FWMARK = 10
+SUPPRESS_PREFIX = 14  # FRA_SUPPRESS_PREFIXLEN
+FWMASK = 16
+OUTPUT = 17  # FRA_OIFNAME
+UNSET = 0xFFFFFFFF  # the default of SUPPRESS_PREFIX
 # Route types, which are also the numbers of the corresponding rule actions.
 KINDS = {FORWARDS: UNICAST, "blackhole": BLACKHOLE, "unreachable": 7, "prohibit": 8}
 KIND_NAMES = {number: name for name, number in KINDS.items()}
-SUPPRESS_PREFIX, UNSET = 14, 0xFFFFFFFF  # FRA_SUPPRESS_PREFIXLEN, and its default
 MARK = bytes((PROTOCOL,))
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
 
@@ -114,10 +122,11 @@ class LinuxRouting:
         installed = await self._list(GET_ROUTE, PROTOCOL, partial(_read_route, names))
         rules = await self._list(GET_RULE, 0, _read_rule)
         probes = await self._exchange.execute_all([_probe(route) for route in routes])
+        probed = zip(routes, probes, strict=True)
         return RoutingState(
-            [*installed, *(rule for rule, _ in rules if rule is not None)],
-            {one for one, probe in zip(routes, probes, strict=True) if probe.errno == errno.EEXIST},
-            any(suppresses for _, suppresses in rules),
+            installed=[*installed, *(rule for rule, _ in rules if rule is not None)],
+            contested={route for route, probe in probed if probe.errno == errno.EEXIST},
+            suppresses_prefixes=any(suppresses for _, suppresses in rules),
         )
 
     async def _list(self, kind: int, protocol: int, read: Callable[[Message], T | None]) -> list[T]:
@@ -134,10 +143,12 @@ class LinuxRouting:
 
     async def _change(self, changes: Sequence[Reroute]) -> list[bool | AddressError]:
         try:
-            ended = await self._exchange.execute_all([self._request(change) for change in changes])
+            results = await self._exchange.execute_all(
+                [self._request(change) for change in changes]
+            )
         except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
-        return list(map(_result, changes, ended))
+        return list(map(_result, changes, results))
 
     def table_number(self, name: str) -> int | None:
         """Look up a table name in iproute2's files."""
@@ -148,17 +159,21 @@ class LinuxRouting:
         self._reader.close()
 
     def _request(self, change: Reroute) -> Request:
-        what, add, last = change
-        if isinstance(what, Rule):
+        entry, add, last = change
+        if isinstance(entry, Rule):
             # With EXCLUSIVE, Linux would take a narrower rule for a duplicate.
             flags = ACK | CREATE if add else ACK
-            return Request(NEW_RULE if add else DELETE_RULE, flags, _rule(what))
-        link = self._links.get(what.dev or "")
-        payload = _route(what, link.number if link is not None else 0)
+            return Request(NEW_RULE if add else DELETE_RULE, flags, _rule(entry))
+        link = self._links.get(entry.dev or "")
+        payload = _route(entry, link.number if link is not None else 0)
         if not add:
             return Request(DELETE_ROUTE, ACK, payload)
-        # Without EXCLUSIVE, IPv6 would merge both routes into one multipath route.
-        position = EXCLUSIVE if what.version == 6 else APPEND if last else 0
+        if entry.version == 6:
+            position = EXCLUSIVE  # or Linux would merge both routes into one multipath route
+        elif last:
+            position = APPEND
+        else:
+            position = 0  # in front of the routes with the same metric
         return Request(NEW_ROUTE, ACK | CREATE | position, payload)
 
 
@@ -178,26 +193,31 @@ class _Fields:
 
     def __init__(self, family: int, message: Message) -> None:
         self._family = family
-        self.found = route_attributes(message)
+        self.by_kind = route_attributes(message)
         self.anywhere = ANYWHERE[6 if family == socket.AF_INET6 else 4]
 
     def number(self, kind: int, default: int = 0) -> int:
-        return read_number(self.found, kind, default)
+        return read_number(self.by_kind, kind, default)
 
     def ip(self, kind: int) -> str | None:
-        return format_ip(self._family, self.found[kind]) if kind in self.found else None
+        return format_ip(self._family, self.by_kind[kind]) if kind in self.by_kind else None
 
     def name(self, kind: int) -> str | None:
-        return os.fsdecode(bytes(self.found[kind]).rstrip(b"\0")) if kind in self.found else None
+        return (
+            os.fsdecode(bytes(self.by_kind[kind]).rstrip(b"\0")) if kind in self.by_kind else None
+        )
 
     def metric(self, kind: int) -> int:
-        return read_number(attributes(self.found[METRICS]), kind) if METRICS in self.found else 0
+        return (
+            read_number(attributes(self.by_kind[METRICS]), kind) if METRICS in self.by_kind else 0
+        )
 
     def network(self, kind: int, length: int) -> str:
         return f"{self.ip(kind)}/{length}" if length else self.anywhere
 
 
 def _read_route(names: Mapping[int, str], message: Message) -> Route | None:
+    """Parse a dump entry; return None unless it is one of flip's routes."""
     family, length, _, _, table, protocol, scope, kind, flags = unpack(
         ROUTE_HEADER, message.payload
     )
@@ -216,7 +236,7 @@ def _read_route(names: Mapping[int, str], message: Message) -> Route | None:
         kind=KIND_NAMES[kind],
         scope=scope,
         mtu=fields.metric(MTU),
-        mtu_locked=bool(fields.metric(LOCKED) & 1 << MTU),
+        mtu_locked=bool(fields.metric(LOCKED) & (1 << MTU)),
     ).normalized()
 
 
@@ -239,11 +259,14 @@ def _read_rule(message: Message) -> tuple[Rule | None, bool] | None:
         iif=fields.name(INPUT),
         oif=fields.name(OUTPUT),
     )
-    ours = fields.found.get(ORIGIN, MARK) == MARK  # rules have no mark before Linux 4.17
-    return rule.normalized() if ours else None, fields.number(SUPPRESS_PREFIX, UNSET) != UNSET
+    ours = fields.by_kind.get(ORIGIN, MARK) == MARK  # rules have no mark before Linux 4.17
+    own_rule = rule.normalized() if ours else None
+    suppresses = fields.number(SUPPRESS_PREFIX, UNSET) != UNSET
+    return own_rule, suppresses
 
 
 def _route(route: Route, number: int) -> bytes:
+    """Encode a route through the interface with this index; 0 stands for none."""
     to = ip_network(route.to)
     scope = route.default_scope if route.scope is None else route.scope
     header = ROUTE_HEADER.pack(
@@ -265,7 +288,9 @@ def _route(route: Route, number: int) -> bytes:
 
 
 def _rule(rule: Rule) -> bytes:
-    source, to = (None if one is None else ip_network(one) for one in (rule.source, rule.to))
+    """Encode a rule. The header's table field has only 8 bits, so an attribute gives the table."""
+    source = None if rule.source is None else ip_network(rule.source)
+    to = None if rule.to is None else ip_network(rule.to)
     lengths = (0 if network is None else network.prefixlen for network in (to, source))
     header = ROUTE_HEADER.pack(family_of(rule.version), *lengths, 0, 0, 0, 0, KINDS[rule.kind], 0)
     return header + b"".join(
@@ -284,6 +309,7 @@ def _rule(rule: Rule) -> bytes:
 
 
 def _result(change: Reroute, result: RequestResult) -> bool | AddressError:
+    """Return whether a request has changed anything, or its error."""
     if result.errno == 0:
         return True
     if result.errno == errno.EEXIST:

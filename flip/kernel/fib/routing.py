@@ -13,7 +13,8 @@ if TYPE_CHECKING:
 
 MAIN = 254  # RT_TABLE_MAIN
 ANYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
-UNIVERSE, LINK = 0, 253  # the default scopes of routes with and without a gateway
+UNIVERSE = 0  # RT_SCOPE_UNIVERSE, the default scope of a route with a gateway
+LINK = 253  # RT_SCOPE_LINK, that of an IPv4 route without one
 FORWARDS = "unicast"  # the kind of route or rule that does not discard packets
 WHOLE_MARK = 0xFFFFFFFF  # the mask that compares all bits of a mark
 

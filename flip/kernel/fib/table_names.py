@@ -31,12 +31,13 @@ def table_number(name: str, directories: Sequence[Path] = DIRECTORIES) -> int | 
 
 
 def _files(directories: Sequence[Path]) -> Iterator[str]:
+    """Yield the text of each readable file that no file in an earlier directory hides."""
     paths: dict[Path, Path] = {}
     for pattern in PATTERNS:
         for directory in reversed(directories):
             with suppress(OSError):
                 paths |= {
-                    one.relative_to(directory): one for one in sorted(directory.glob(pattern))
+                    file.relative_to(directory): file for file in sorted(directory.glob(pattern))
                 }
     for path in paths.values():
         with suppress(OSError):

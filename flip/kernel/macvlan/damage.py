@@ -34,7 +34,9 @@ from flip.kernel.netlink.rtnetlink import (
 )
 
 GRACE = 1.5  # seconds for which damage must last; Linux may report a carrier a second late
-SHORTEST, LONGEST = 4.0, 60.0  # seconds between two listings of a macvlan's routes
+# Seconds between two listings of a macvlan's routes.
+SHORTEST = 4.0
+LONGEST = 60.0
 SHARE = 0.01  # of the time that listings may take; Linux walks all routes, and a router has many
 AGAIN = 60.0  # seconds before a replacement that did not help is repeated
 
@@ -47,10 +49,11 @@ class DamageCheck:
     def __init__(self, table: Table, exchange: KernelRequests) -> None:
         self._table = table
         self._exchange = exchange
-        self._since: dict[tuple[int, str], float] = {}  # by interface index and damage
-        self._missing: list[str] = []  # as of the last listing
+        # When each damage was first seen, by interface index and description.
+        self._since: dict[tuple[int, str], float] = {}
+        self._missing: list[str] = []  # the missing routes, as of the last listing
         self._next_listing = table.now() + GRACE
-        self._replaced = -math.inf  # when, unless it has been intact since
+        self._replaced = -math.inf  # the last replacement, unless it has been intact since
 
     async def damage(self, link: Link, parent: Link, vips: Collection[Address]) -> str | None:
         """Return why the caller must replace the macvlan now, or None.
@@ -58,53 +61,65 @@ class DamageCheck:
         :raises AddressError: the routes cannot be listed.
         """
         now = self._table.now()
-        found = list(_of_link(link, parent))
-        listed = link.up and now >= self._next_listing
-        if listed:
-            self._missing = await self._list_missing(link, vips)
-            pause = min(LONGEST, max(SHORTEST, (self._table.now() - now) / SHARE))
-            sudden = any((link.number, one) not in self._since for one in self._missing)
-            self._next_listing = now + (GRACE if sudden else pause)
-            if not found and not self._missing:
-                self._replaced = -math.inf
-        elif not link.up:
+        link_damage = list(_of_link(link, parent))
+        route_damage: list[str] = []  # only a fresh listing justifies a replacement
+        if not link.up:
             self._missing = []
-        keys = ((link.number, one) for one in (*found, *self._missing))
+        elif now >= self._next_listing:
+            await self._check_routes(link, vips, now)
+            route_damage = self._missing
+            if not link_damage and not route_damage:
+                self._replaced = -math.inf
+        keys = ((link.number, damage) for damage in (*link_damage, *self._missing))
         self._since = {key: self._since.get(key, now) for key in keys}
-        for one in found + self._missing if listed else found:
-            if now >= max(self._since[link.number, one] + GRACE, self._replaced + AGAIN):
+        for damage in link_damage + route_damage:
+            has_lasted = now >= self._since[link.number, damage] + GRACE
+            if has_lasted and now >= self._replaced + AGAIN:
                 self._replaced = now
                 self._missing = []
                 self._next_listing = now + GRACE
-                return one
+                return damage
         return None
+
+    async def _check_routes(self, link: Link, vips: Collection[Address], began: float) -> None:
+        """Update `_missing`, and plan the next listing: soon if it must confirm new damage."""
+        self._missing = await self._list_missing(link, vips)
+        duration = self._table.now() - began
+        pause = min(LONGEST, max(SHORTEST, duration / SHARE))
+        is_new = any((link.number, damage) not in self._since for damage in self._missing)
+        self._next_listing = began + (GRACE if is_new else pause)
 
     async def _list_missing(self, link: Link, vips: Collection[Address]) -> list[str]:
         """Return the missing routes that only a replacement restores, and add the others."""
         routes: set[Route | None] = set()
-        for version in {one.version for one in vips}:
+        for version in {vip.version for vip in vips}:
             request = routes_through(link.number, version)
             routes.update(await self._exchange.listing(request, partial(_read, link.number)))
         present = self._table.addresses
         not_receiving = self._table.not_receiving
         missing = []
-        unrouted = dict[Route, Address]()
-        for one in sorted(vips):
-            if one in present and present[one].serving and one not in not_receiving:
-                local, *subnet = routes_of(one)
-                if local not in routes:
-                    missing.append(f"the local route of {one.ip} is missing")
-                elif subnet and subnet[0] not in routes:
-                    unrouted.setdefault(subnet[0], one)
+        unrouted: dict[Route, Address] = {}  # one VIP for each missing route to a subnet
+        for vip in sorted(vips):
+            if vip in present and present[vip].serving and vip not in not_receiving:
+                local_route, *subnet_routes = routes_of(vip)
+                if local_route not in routes:
+                    missing.append(f"the local route of {vip.ip} is missing")
+                elif subnet_routes and subnet_routes[0] not in routes:
+                    unrouted.setdefault(subnet_routes[0], vip)
         if unrouted:  # a failure is retried after the next listing
             await self._exchange.execute(lambda: [*self._restorations(link, unrouted.values())])
         return missing
 
     def _restorations(self, link: Link, vips: Collection[Address]) -> Iterator[Request]:
-        for one in vips:
-            if (assigned := self._table.addresses.get(one)) is not None:
-                left = None if assigned.until is None else assigned.until - self._table.now()
-                yield restore_route(one, link, None if left is None else max(1, math.ceil(left)))
+        """Yield a request for the subnet route of each VIP, with the VIP's remaining lifetime."""
+        for vip in vips:
+            assigned = self._table.addresses.get(vip)
+            if assigned is None:
+                continue
+            valid = None
+            if assigned.until is not None:
+                valid = max(1, math.ceil(assigned.until - self._table.now()))
+            yield restore_route(vip, link, valid)
 
 
 def routes_of(address: Address) -> Iterator[Route]:
@@ -112,12 +127,14 @@ def routes_of(address: Address) -> Iterator[Route]:
     packed = pack(address.ip)
     bits = 8 * len(packed)
     yield LOCAL, packed, bits
-    hosts = bits - address.prefix
-    if hosts and (network := int.from_bytes(packed, "big") >> hosts << hosts):
+    host_bits = bits - address.prefix
+    network = int.from_bytes(packed, "big") >> host_bits << host_bits
+    if host_bits and network:
         yield UNICAST, network.to_bytes(len(packed), "big"), address.prefix
 
 
 def _of_link(link: Link, parent: Link) -> Iterator[str]:
+    """Yield a description of each damage that the attributes of a macvlan show."""
     if not link.announces:
         yield "ARP is off"
     if link.selective:
@@ -129,8 +146,9 @@ def _of_link(link: Link, parent: Link) -> Iterator[str]:
 
 
 def _read(number: int, message: Message) -> Route | None:
+    """Parse a dump entry; return None unless the route leads through this interface."""
     _, prefix, *_, kind, _ = unpack(ROUTE_HEADER, message.payload)
-    found = route_attributes(message)
-    if bytes(found.get(INTERFACE, b"")) != NUMBER.pack(number):
+    fields = route_attributes(message)
+    if bytes(fields.get(INTERFACE, b"")) != NUMBER.pack(number):
         return None
-    return kind, bytes(found.get(DESTINATION, b"")), prefix
+    return kind, bytes(fields.get(DESTINATION, b"")), prefix

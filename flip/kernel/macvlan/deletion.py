@@ -93,6 +93,7 @@ class MacvlanDeleter:
         self._plan()
 
     def _unused(self, name: str) -> Link | None:
+        """Return a macvlan, or None if it is gone or a different node has begun to use it."""
         return None if self._taken(name) else self._links.get(name)
 
     def _delete(self, link: Link | None) -> str | None:
@@ -102,7 +103,8 @@ class MacvlanDeleter:
         try:
             with closing(self._opened()) as sock:  # the kernel replies before `send` returns
                 sock.send(frame(requests.delete(link.number), 1))
-                result = read_result(next(split(memoryview(sock.recv(LARGEST)))))
+                reply = next(split(memoryview(sock.recv(LARGEST))))
+                result = read_result(reply)
         except OSError as error:
             return str(error)
         return None if result.errno in (0, errno.ENODEV) else str(result)

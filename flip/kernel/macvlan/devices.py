@@ -37,9 +37,9 @@ HINTS = {
     errno.EBUSY: "the parent must not be a bridge or bond port, or have an ipvlan",
     errno.EADDRINUSE: "a different interface has this MAC address",
 }
-SHORTEST = 0.005  # seconds between two checks, for each macvlan
-LONGEST = 2.0  # seconds between two checks
-SHARE = 0.05  # of the time since the last event, until the next check
+SHORTEST = 0.005  # the fewest seconds between two checks, for each macvlan
+LONGEST = 2.0  # the most seconds between two checks
+SHARE = 0.05  # the wait for the next check, as a fraction of the time since the last event
 
 _log = Logger()
 
@@ -55,10 +55,10 @@ class Macvlans:
         self._watch = watch
         self._exchange = exchange
         self._configured: dict[Macvlan, int] = {}  # the interface index that has the settings
-        self._added: set[Address] = set()  # before Linux 5.18, addresses have no mark
+        self._added: set[Address] = set()  # flip's addresses, which have no mark before Linux 5.18
         self._generating: set[int] = set()  # interfaces that may have got a link-local address
         self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
-        self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times
+        self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times that each lost IPv6
         self._checks: dict[Macvlan, DamageCheck] = {}
         self._replaced: dict[str, tuple[float, str]] = {}  # when and why, by name
 
@@ -68,7 +68,7 @@ class Macvlans:
     def concerns(self, number: int) -> bool:
         """Return whether the interface with this index is a macvlan of flip's, or its parent."""
         name = self._table.name(number) or ""
-        return is_macvlan(name) or any(one.parent == name for one in self._configured)
+        return is_macvlan(name) or any(macvlan.parent == name for macvlan in self._configured)
 
     def obstacle(self, macvlan: Macvlan) -> str | None:
         """Return the setting that this process has failed to keep on a macvlan, or None."""
@@ -80,17 +80,17 @@ class Macvlans:
 
     def replacement(self, name: str) -> str | None:
         """Return why this process has just deleted a macvlan that was in use, or None."""
-        at, why = self._replaced.get(name, (0.0, None))
-        return why if self._table.now() - at < REPLACING else None
+        deleted_at, reason = self._replaced.get(name, (0.0, None))
+        return reason if self._table.now() - deleted_at < REPLACING else None
 
     async def prepare(
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> dict[str, AddressError]:
         """Create or repair the macvlans that changes need; return the errors by interface name."""
         additions = {
-            one.address: one.macvlan
-            for one in changes
-            if isinstance(one, AddAddress) and one.macvlan is not None
+            change.address: change.macvlan
+            for change in changes
+            if isinstance(change, AddAddress) and change.macvlan is not None
         }
         if not additions:
             return {}
@@ -120,8 +120,12 @@ class Macvlans:
         if names := set(filter(is_macvlan, interfaces)):
             present = self._table.addresses
             self._added &= present.keys()
-            used = {one.interface for one in present if present[one].marked or one in self._added}
-            occupied = {one.interface for one in present}
+            used = {
+                address.interface
+                for address in present
+                if present[address].marked or address in self._added
+            }
+            occupied = {address.interface for address in present}
             for name in sorted(names - occupied):
                 self._deleter.schedule(name)
             await self._delete((names & occupied) - used)
@@ -129,8 +133,12 @@ class Macvlans:
     def is_taken(self, name: str) -> bool:
         """Return whether a macvlan has a VIP of another node on this host."""
         present = self._table.addresses
-        others = (one for one in present if one.interface == name and one not in self._added)
-        return any(present[one].marked for one in others)
+        others = (
+            address
+            for address in present
+            if address.interface == name and address not in self._added
+        )
+        return any(present[address].marked for address in others)
 
     async def remove_leftovers(self) -> None:
         """Delete flip's macvlans that have no address at all, such as those of a killed process."""
@@ -141,8 +149,10 @@ class Macvlans:
         """Restore the settings of all macvlans and parents; a failure becomes an `obstacle`."""
         read = cache(sysctl)
         refused = {}
-        used = {one.interface for one in self._added}
-        self._checks = {one: check for one, check in self._checks.items() if one.name in used}
+        used = {address.interface for address in self._added}
+        self._checks = {
+            macvlan: check for macvlan, check in self._checks.items() if macvlan.name in used
+        }
         for macvlan, number in list(self._configured.items()):
             link = self._table.links.get(macvlan.name)
             if link is None or link.number != number:
@@ -173,9 +183,11 @@ class Macvlans:
         parent = self._table.links.get(macvlan.parent)
         if macvlan not in self._checks:
             self._checks[macvlan] = DamageCheck(self._table, self._exchange)
-        vips = [one for one in self._added if one.interface == link.name]
+        if parent is None:
+            return False
+        vips = [address for address in self._added if address.interface == link.name]
         try:
-            damage = parent and await self._checks[macvlan].damage(link, parent, vips)
+            damage = await self._checks[macvlan].damage(link, parent, vips)
         except AddressError:  # it has just been deleted, or netlink is busy
             return False
         if damage:
@@ -190,14 +202,14 @@ class Macvlans:
         if parent is None:
             return
         # Settings that cannot be read are made once; each change would cause another check.
-        first = self._configured.get(macvlan) != link.number
-        if first or read(4, parent.name, "arp_ignore") is not None:
+        first_time = self._configured.get(macvlan) != link.number
+        if first_time or read(4, parent.name, "arp_ignore") is not None:
             await self.configure_parent(parent.name)
-        addresses = [one for one in self._added if one.interface == link.name]
+        addresses = [address for address in self._added if address.interface == link.name]
         changes = {
             name: value
             for name, value in for_macvlan(read, parent.name, addresses).items()
-            if first or read(4, link.name, name) not in (value, None)
+            if first_time or read(4, link.name, name) not in (value, None)
         }
         if changes:
             request = requests.set_ipv4(link.number, changes)
@@ -208,22 +220,24 @@ class Macvlans:
         if link.vrf != parent.vrf:
             request = requests.set_vrf(link.number, parent.vrf)
             await self._require(f"move {macvlan} to the VRF of its parent", request)
-        if not first and addresses:
+        if not first_time and addresses:
             await self._adjust_ipv6(link, parent, addresses, read)
 
     async def _adjust_ipv6(
         self, link: Link, parent: Link, addresses: Collection[Address], read: Sysctls
     ) -> None:
+        """Keep a macvlan without a generated link-local address, but with a route to fe80::/64."""
         if read(6, link.name, "disable_ipv6"):
             return
         if read(6, link.name, "addr_gen_mode") not in (requests.NO_GENERATION, None):
             self._generating.add(link.number)
             await self._send(requests.stop_generating(link.number))
         # Linux reports the address only after duplicate address detection.
-        if link.number in self._generating and (generated := [*self._generated(link)]):
+        generated = list(self._generated(link)) if link.number in self._generating else []
+        if generated:
             self._generating.discard(link.number)
-            await self._send(*(delete_address(one, link.number) for one in generated))
-        if link.up and any(one.version == 6 for one in addresses):
+            await self._send(*(delete_address(address, link.number) for address in generated))
+        if link.up and any(address.version == 6 for address in addresses):
             (result,) = await self._send(requests.route_link_local(link.number, parent.table))
             # The last two mean that IPv6 has just been lost, which its addresses report.
             if result.errno not in (0, errno.EEXIST, errno.ENETDOWN, errno.EACCES, errno.ENODEV):
@@ -241,7 +255,8 @@ class Macvlans:
     async def _delete_without_ipv6(self, macvlan: Macvlan) -> None:
         """Delete a macvlan whose IPv6 was disabled, as by keepalived; netlink cannot enable it."""
         if macvlan in self._configured and lost_ipv6(macvlan.name):
-            self._lost_ipv6[macvlan] = [*self._lost_ipv6.get(macvlan, ())[-1:], self._table.now()]
+            previous_loss = self._lost_ipv6.get(macvlan, [])[-1:]
+            self._lost_ipv6[macvlan] = [*previous_loss, self._table.now()]
             self._replaced[macvlan.name] = self._table.now(), "its IPv6 was disabled"
         names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
         await self._delete(filter(lost_ipv6, names))
@@ -256,20 +271,24 @@ class Macvlans:
             raise AddressError(f"{macvlan}: there is no interface {macvlan.parent}.", errno.ENODEV)
         if link is not None and link.lower is None:
             raise AddressError(f"{macvlan}: {name} is not a macvlan; rename it.", errno.EEXIST)
-        configured = link is not None and self._configured.get(macvlan) == link.number
-        if link is not None and configured and link.mac == macvlan.mac and link.up >= parent.up:
+        if link is not None and self._is_ready(macvlan, link, parent):
             if extended:
                 await self._adjust(macvlan, link, sysctl)
             return
         rivals = self._rivals(macvlan)
         if link is None and rivals:
-            await self._adopt(max(rivals, key=lambda one: one.up), macvlan)
+            await self._adopt(max(rivals, key=lambda rival: rival.up), macvlan)
         elif link is None:
             await self._require(f"create {macvlan}", requests.create(macvlan, parent.number))
         elif not link.up:
-            await self._delete(one.name for one in rivals if one.up)
+            await self._delete(rival.name for rival in rivals if rival.up)
         if name in links:  # otherwise a notification was lost, and the addresses are retried
             await self._configure(links[name], macvlan)
+
+    def _is_ready(self, macvlan: Macvlan, link: Link, parent: Link) -> bool:
+        """Return whether a macvlan is configured, has its MAC, and is up if its parent is."""
+        configured = self._configured.get(macvlan) == link.number
+        return configured and link.mac == macvlan.mac and (link.up or not parent.up)
 
     def _rivals(self, macvlan: Macvlan) -> list[Link]:
         """Return the other macvlans with the same parent and MAC address; only one can be up."""
@@ -346,18 +365,21 @@ class SettingsWatch:
         self._macvlans = macvlans
         self._changed: Callable[[], None] | None = None
         self._timers = Timers(clock)
-        self._event = self._began = -math.inf  # the times of the last event and the last check
+        self._event = -math.inf  # the time of the last event
+        self._began = -math.inf  # the time of the last check
         self._checking = False
 
     def notify(self, changed: Callable[[], None]) -> None:
         """Call a function after each check from now on, even while there is no macvlan."""
-        self._changed, self._timers.stopped = changed, False
+        self._changed = changed
+        self._timers.stopped = False
         self._plan()
 
     def reconfigured(self, number: int) -> None:
         """Handle a change of the interface with this index; "all" and "default" are negative."""
         if number < 0 or self._macvlans.concerns(number):
-            self._event, self._timers.stopped = self._clock.seconds(), False
+            self._event = self._clock.seconds()
+            self._timers.stopped = False
             self._plan(at_once=True)
 
     def stop(self) -> None:
@@ -369,13 +391,20 @@ class SettingsWatch:
             return
         now = self._clock.seconds()
         count = len(self._macvlans)
-        wait = 0.0 if at_once else SHARE * (now - self._event) if count else LONGEST
-        wait = min(LONGEST, max(wait, self._began + SHORTEST * count - now))
+        if at_once:
+            wait = 0.0
+        elif count:
+            wait = SHARE * (now - self._event)
+        else:
+            wait = LONGEST
+        earliest = self._began + SHORTEST * count
+        wait = min(LONGEST, max(wait, earliest - now))
         if count or at_once or self._changed is not None or self._timers.pending(self._begin):
             self._timers.by(now + wait, self._begin)
 
     def _begin(self) -> None:
-        self._checking, self._began = True, self._clock.seconds()
+        self._checking = True
+        self._began = self._clock.seconds()
         Deferred.fromCoroutine(self._check()).addErrback(
             lambda failure: _log.failure("unexpected error while checking host settings", failure)
         )

@@ -51,7 +51,8 @@ from flip.kernel.netlink.rtnetlink import (
 from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, Program, assembled
 
 PRIVATE = 1  # MACVLAN_MODE_PRIVATE
-ADDRESS_GENERATION, NO_GENERATION = 8, 1  # IFLA_INET6_ADDR_GEN_MODE, IN6_ADDR_GEN_MODE_NONE
+ADDRESS_GENERATION = 8  # IFLA_INET6_ADDR_GEN_MODE
+NO_GENERATION = 1  # IN6_ADDR_GEN_MODE_NONE
 IPV4_SETTINGS = {  # IPV4_DEVCONF_*
     "forwarding": 1,
     "rp_filter": 8,
@@ -75,25 +76,30 @@ SIGNED = struct.Struct("=i")
 # Traffic control: <linux/rtnetlink.h>, <linux/pkt_sched.h> and <linux/pkt_cls.h>.
 NEW_QDISC = 36
 NEW_FILTER = 44
-CONTROL_HEADER = struct.Struct("=4xiIII")  # interface, handle, parent, priority and protocol
+CONTROL_HEADER = struct.Struct("=4xiIII")  # tcmsg: interface, handle, parent, priority and protocol
 CLSACT_HANDLE = 0xFFFF0000
-CLSACT = 0xFFFFFFF1
+CLSACT = 0xFFFFFFF1  # TC_H_CLSACT; the next two are the parents of its filters
 INGRESS = 0xFFFFFFF2
 EGRESS = 0xFFFFFFF3
-CONTROL_KIND = 1
-CONTROL_OPTIONS = 2
-PROGRAM_LENGTH = 4
-PROGRAM = 5
-PROGRAM_FLAGS = 8
-DIRECT_ACTION = 1
-PASS, DROP = 0xFFFFFFFF, 2  # TC_ACT_UNSPEC, which continues with other filters, and TC_ACT_SHOT
+CONTROL_KIND = 1  # TCA_KIND
+CONTROL_OPTIONS = 2  # TCA_OPTIONS
+PROGRAM_LENGTH = 4  # TCA_BPF_OPS_LEN
+PROGRAM = 5  # TCA_BPF_OPS
+PROGRAM_FLAGS = 8  # TCA_BPF_FLAGS
+DIRECT_ACTION = 1  # TCA_BPF_FLAG_ACT_DIRECT: the program's result is one of the next two
+PASS = 0xFFFFFFFF  # TC_ACT_UNSPEC, which continues with other filters
+DROP = 2  # TC_ACT_SHOT
 
-NEXT_HEADER, PAYLOAD = 14 + 6, 14 + 40  # offsets in an Ethernet frame with an IPv6 packet
-HOP_BY_HOP, MLD = 0, PAYLOAD + 8  # an MLD message follows a router alert option
+# Offsets in an Ethernet frame (14 bytes of header) with an IPv6 packet (40 bytes of header).
+NEXT_HEADER = 14 + 6
+PAYLOAD = 14 + 40
+MLD = PAYLOAD + 8  # an MLD message follows a hop-by-hop header with the router alert option
+HOP_BY_HOP = 0  # a value of NEXT_HEADER
+# ICMPv6 types.
 ROUTER_ADVERTISEMENT = 134
 MLD_DONE = 132
 MLD_REPORT = 143
-TO_INCLUDE = 3
+TO_INCLUDE = 3  # CHANGE_TO_INCLUDE_MODE, the type of record with which a report leaves a group
 
 # A router advertisement would give the macvlan an address and routes, and the host's own traffic
 # would then leave from the virtual MAC.

@@ -18,7 +18,8 @@ from flip.kernel.readers import SLICE, NetlinkReader, TimeSlicer
 from flip.kernel.sockets import Sock, socket_error
 from flip.log import Logger
 
-BATCH, SMALLEST_BATCH = 25, 5  # requests in one send; more than 25 are no faster
+BATCH = 25  # the most requests in one send; more are no faster
+SMALLEST_BATCH = 5
 FIRST_BATCH = 10  # until the kernel's speed is measured: 0.03 to 1 ms per request
 LARGEST_REPETITION = 200  # pre-packed requests in one send
 ANSWER_LIMIT = 5.0  # seconds; the kernel normally replies before send() returns
@@ -56,7 +57,7 @@ class KernelRequests:
         self._sequence = 0
         self._closed = True
         self._reader: NetlinkReader | None = None
-        self._task: NetlinkQuery | None = None  # the query in progress
+        self._query: NetlinkQuery | None = None  # the query in progress
         self._ended: Deferred[None] | None = None  # fires when that query completes
 
     def open(self) -> None:
@@ -70,7 +71,7 @@ class KernelRequests:
     def close(self) -> None:
         """Close the socket, which fails all running and queued requests."""
         self._closed = True
-        self._drop()
+        self._close_socket()
         self._lost()
 
     async def execute(self, ask: Callable[[], Sequence[Request]]) -> list[RequestResult]:
@@ -91,8 +92,9 @@ class KernelRequests:
     async def execute_all(self, requests: Sequence[Request]) -> list[RequestResult]:
         """Like `execute`, for any number of requests, in as many batches as necessary."""
         results: list[RequestResult] = []
-        while some := requests[len(results) : len(results) + self.batch]:
-            results += await self.execute(partial(tuple, some))
+        while len(results) < len(requests):
+            start = len(results)
+            results += await self.execute(partial(tuple, requests[start : start + self.batch]))
         return results
 
     async def repeat(self, ask: Callable[[], Sequence[bytes]]) -> bool:
@@ -101,17 +103,17 @@ class KernelRequests:
         :param ask: returns the messages; called just before they are sent.
         :raises AddressError: netlink is unavailable, or this object is closed.
         """
-        task = UnacknowledgedBatch()
+        query = UnacknowledgedBatch()
         async with self._lock:
             await self._pace.checkpoint()
             began = self._reactor.seconds()
             if packed := ask():
-                await self._finish(task, b"".join(packed))
+                await self._finish(query, b"".join(packed))
             seconds = self._reactor.seconds() - began
         self.repetition = _next_batch_size(
             self.repetition, LARGEST_REPETITION, len(packed), seconds
         )
-        return not (task.refused or task.lost)
+        return not (query.refused or query.lost)
 
     async def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
         """Run a dump and return the result of `read` for each entry, omitting None.
@@ -122,44 +124,52 @@ class KernelRequests:
         for _ in range(ATTEMPTS):
             async with self._lock:
                 await self._pace.checkpoint()
-                task = Listing(self._next(), read)
-                await self._finish(task, frame(request, task.sequence))
-            if task.refused.errno:
-                raise AddressError(f"Netlink dump failed: {task.refused}.", task.refused.errno)
-            if not task.lost and not task.interrupted:
-                return task.entries
+                query = Listing(self._next_sequence(), read)
+                await self._finish(query, frame(request, query.sequence))
+            if query.refused.errno:
+                raise AddressError(f"Netlink dump failed: {query.refused}.", query.refused.errno)
+            if not query.lost and not query.interrupted:
+                return query.entries
             await deferLater(self._reactor, PAUSE)
-        if task.lost:
+        if query.lost:
             raise AddressError("Netlink replies were lost repeatedly.", errno.ENOBUFS)
         _log.warn(
             "netlink dump interrupted by concurrent changes; later notifications will correct it"
         )
-        return task.entries
+        return query.entries
 
     async def _execute(self, requests: Sequence[Request]) -> list[RequestResult]:
-        results: dict[int, RequestResult] = {}
+        """Send a batch, and send again the requests whose replies are lost."""
+        if not requests:
+            return []
+        results: dict[int, RequestResult] = {}  # by position
         missing = list(range(len(requests)))
-        for _ in range(ATTEMPTS if requests else 0):
+        for _ in range(ATTEMPTS):
             # Resending is safe: adding a present address or deleting an absent one is harmless.
-            task = Batch({self._next(): at for at in missing}, results)
-            data = b"".join(frame(requests[at], number) for number, at in task.awaited.items())
-            await self._finish(task, data)
-            missing = [at for at in range(len(requests)) if at not in results]
+            query = Batch({self._next_sequence(): position for position in missing}, results)
+            data = b"".join(
+                frame(requests[position], sequence) for sequence, position in query.awaited.items()
+            )
+            await self._finish(query, data)
+            missing = [position for position in range(len(requests)) if position not in results]
             if not missing:
                 break
         timeout = RequestResult(errno.ETIMEDOUT, "no reply from the kernel")
-        return [results.get(at, timeout) for at in range(len(requests))]
+        return [results.get(position, timeout) for position in range(len(requests))]
 
-    async def _finish(self, task: NetlinkQuery, data: bytes) -> None:
+    async def _finish(self, query: NetlinkQuery, data: bytes) -> None:
         """Send data, and wait until the query completes or its replies are lost."""
         await self._send(data)
-        self._task = task
+        self._query = query
         try:
             # The kernel replied before `send` returned, so read at once. Only a dump can be long
             # enough to need several event-loop iterations.
             reader = self._ensure_reader()
-            reader.read() if isinstance(task, Listing) else reader.drain()
-            if not task.over:
+            if isinstance(query, Listing):
+                reader.read()
+            else:
+                reader.drain()
+            if not query.over:
                 self._ended = Deferred()
                 self._ended.addTimeout(ANSWER_LIMIT, self._reactor)
                 try:
@@ -167,13 +177,14 @@ class KernelRequests:
                 except defer.TimeoutError:
                     self._lost()
         finally:
-            self._task = self._ended = None
-        if task.lost:
+            self._query = self._ended = None
+        if query.lost:
             # Closing the socket discards late replies and any unfinished dump.
-            self._drop()
+            self._close_socket()
             self._resync()
 
     async def _send(self, data: bytes) -> None:
+        """Send data, and retry for up to `ANSWER_LIMIT` after a transient error."""
         deadline = self._reactor.seconds() + ANSWER_LIMIT
         while True:
             try:
@@ -198,36 +209,38 @@ class KernelRequests:
             )
         return self._reader
 
-    def _drop(self) -> None:
+    def _close_socket(self) -> None:
         if self._reader:
             self._reader.close()
             self._reader = None
 
-    def _next(self) -> int:
-        self._sequence = self._sequence % (REPEATED - 1) + 1  # the kernel uses 0 for its own events
+    def _next_sequence(self) -> int:
+        """Return a sequence number that is neither `REPEATED` nor 0, which the kernel uses."""
+        self._sequence = self._sequence % (REPEATED - 1) + 1
         return self._sequence
 
     def _received(self, datagram: memoryview) -> None:
-        task = self._task
-        if task is None:
+        query = self._query
+        if query is None:
             return  # a late reply to a finished query
         try:
             for message in split(datagram):
-                task.take(message)
+                query.take(message)
         except MalformedMessage as error:
             _log.warn("malformed netlink reply: {error}", error=error)
-            task.lost = True
+            query.lost = True
         self._wake()
 
     def _lost(self) -> None:
-        if self._task:
-            self._task.lost = True
+        if self._query:
+            self._query.lost = True
         self._wake()
 
     def _wake(self) -> None:
+        """Resume `_finish` if it is waiting for a query that is now over."""
         ended = self._ended
-        task = self._task
-        if ended and task and task.over:
+        query = self._query
+        if ended and query and query.over:
             self._ended = None
             ended.callback(None)
 
@@ -237,5 +250,7 @@ def _next_batch_size(batch: int, largest: int, count: int, seconds: float) -> in
 
     :param count: the number of requests in the last batch, which took `seconds`.
     """
+    if not count:
+        return batch
     fitting = int(SLICE * count / seconds) if seconds > 0 else largest
-    return max(SMALLEST_BATCH, min(largest, 2 * batch, fitting)) if count else batch
+    return max(SMALLEST_BATCH, min(largest, 2 * batch, fitting))

@@ -19,7 +19,10 @@ T = TypeVar("T")
 
 
 class NetlinkQuery(Protocol):
-    """A netlink query whose reply can span several messages."""
+    """A netlink query whose reply can span several messages.
+
+    :ivar lost: set by the reader if replies were lost, which ends the query.
+    """
 
     lost: bool
 
@@ -48,6 +51,7 @@ class Batch:
         return self.lost or not self.awaited
 
     def take(self, message: Message) -> None:
+        # An acknowledgement is an ERROR message with the error number 0.
         if message.kind == ERROR and message.sequence in self.awaited:
             self._results[self.awaited[message.sequence]] = read_result(message)
             del self.awaited[message.sequence]
@@ -65,13 +69,16 @@ class UnacknowledgedBatch:
         self.lost = self.refused = False
 
     def take(self, message: Message) -> None:
-        self.refused = self.refused or message.sequence == REPEATED
+        if message.sequence == REPEATED:
+            self.refused = True
 
 
 class Listing(Generic[T]):
     """A netlink dump: one request with a multipart reply.
 
     :ivar interrupted: whether the data changed during the dump, so that entries may be missing.
+    :ivar refused: the kernel's final result; its `errno` is 0 unless the dump has failed.
+    :param read: parses one entry, or returns None to omit it.
     """
 
     def __init__(self, sequence: int, read: Callable[[Message], T | None]) -> None:
@@ -88,7 +95,8 @@ class Listing(Generic[T]):
     def take(self, message: Message) -> None:
         if message.sequence != self.sequence:
             return
-        self.interrupted = self.interrupted or bool(message.flags & DUMP_INTERRUPTED)
+        if message.flags & DUMP_INTERRUPTED:
+            self.interrupted = True
         if message.kind in (ERROR, DONE):
             self._ended = True
             self.refused = read_result(message)

@@ -14,19 +14,24 @@ GET_ROUTE = 26
 NEW_RULE = 32
 DELETE_RULE = 33
 GET_RULE = 34
-# Family, destination and source prefix lengths, TOS, table, protocol, scope, type, flags.
+# struct rtmsg: family, destination and source prefix lengths, TOS, table, protocol, scope, type,
+# flags. A rule's header, struct fib_rule_hdr, has the same layout.
 ROUTE_HEADER = struct.Struct("=BBBBBBBBI")
-# Attributes; destination, table and priority have the same number in routes and rules.
+# Attributes (RTA_*); destination, table and priority have the same number in routes and rules.
 DESTINATION = 1
 INTERFACE = 4
 GATEWAY = 5
-METRIC = 6
-SOURCE = 7
+METRIC = 6  # RTA_PRIORITY
+SOURCE = 7  # RTA_PREFSRC
 TABLE = 15
 EXPIRES = 23
 ORIGIN = 21  # FRA_PROTOCOL, of a rule
 KERNEL = 2  # the protocol of the routes that come and go with an address or an interface
-UNICAST, LOCAL, BLACKHOLE = 1, 2, 6  # route types
+# Route types (RTN_*).
+UNICAST = 1
+LOCAL = 2
+BLACKHOLE = 6
+
 LINK_SCOPE = 253  # RT_SCOPE_LINK
 ON_LINK = 4  # RTNH_F_ONLINK: use the gateway even though no route leads to it
 
@@ -72,4 +77,6 @@ def route_attributes(message: Message) -> dict[int, memoryview]:
 
 
 def _numbers(numbers: Mapping[int, int | None]) -> bytes:
-    return b"".join(attribute(at, NUMBER.pack(n)) for at, n in numbers.items() if n is not None)
+    return b"".join(
+        attribute(kind, NUMBER.pack(value)) for kind, value in numbers.items() if value is not None
+    )

@@ -2,6 +2,8 @@
 
 The formats are those of <linux/netlink.h>, <linux/if_addr.h> and <linux/if_link.h>, in host byte
 order. Truncated input or an invalid length field raises `MalformedMessage` and nothing else.
+
+An interface's `number` is its index. For *anchors*, see `flip.kernel.addressing.table.AnchorIndex`.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from typing import NamedTuple
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.interface import LONGEST_LABEL, PROTOCOL, Address, is_macvlan, label_fits
 
+# Message types (RTM_*).
 NEW_LINK = 16
 DELETE_LINK = 17
 GET_LINK = 18
@@ -24,27 +27,32 @@ SET_LINK = 19
 NEW_ADDRESS = 20
 DELETE_ADDRESS = 21
 GET_ADDRESS = 22
-NEW_SETTINGS, DELETE_SETTINGS, SETTINGS_OF = 80, 81, 1  # RTM_*NETCONF, NETCONFA_IFINDEX
+NEW_SETTINGS = 80  # RTM_NEWNETCONF
+DELETE_SETTINGS = 81  # RTM_DELNETCONF
+
+SETTINGS_OF = 1  # NETCONFA_IFINDEX, an attribute of those two
+_SETTINGS_HEADER_SIZE = 4  # struct netconfmsg, with padding
 
 # Multicast groups.
 LINKS = 0x1
 IPV4_ADDRESSES = 0x10
 IPV6_ADDRESSES = 0x100
 
-ADDRESS_HEADER = struct.Struct("=BBBBI")  # family, prefix length, flags, scope, interface
-LINK_HEADER = struct.Struct("=BxHiII")  # family, hardware type, interface, flags, change mask
-CACHE = struct.Struct("=IIII")  # preferred and valid lifetimes, created, changed
+ADDRESS_HEADER = struct.Struct("=BBBBI")  # ifaddrmsg: family, prefix length, flags, scope, index
+LINK_HEADER = struct.Struct("=BxHiII")  # ifinfomsg: family, hardware type, index, flags, mask
+CACHE = struct.Struct("=IIII")  # ifa_cacheinfo: preferred and valid lifetimes, created, changed
 NUMBER = struct.Struct("=I")
 
-# Attributes of an address.
-PREFIX_ADDRESS = 1
+# Attributes of an address (IFA_*).
+PREFIX_ADDRESS = 1  # IFA_ADDRESS: the peer, or else the address itself
 LOCAL_ADDRESS = 2
 LABEL = 3
 CACHE_INFO = 6
 FLAGS = 8
-ORIGIN = 11
-METRIC, LAST_RESORT = 9, 65535  # IFA_RT_PRIORITY, and its value for a macvlan's prefix routes
-# Flags of an address.
+ORIGIN = 11  # IFA_PROTO
+METRIC = 9  # IFA_RT_PRIORITY
+LAST_RESORT = 65535  # the metric of a macvlan's prefix routes
+# Flags of an address (IFA_F_*).
 NO_DUPLICATE_DETECTION = 0x02
 DETECTION_FAILED = 0x08
 TENTATIVE = 0x40
@@ -55,39 +63,46 @@ PERMANENT = 0x80
 NO_PREFIX_ROUTE = 0x200
 FOR_EVER = 0xFFFFFFFF  # the infinite lifetime
 LONGEST_LIFETIME = FOR_EVER - 1  # seconds
-UNIVERSE, HOST = 0, 254  # scopes
-TEMPORARY_LIFETIME = 2  # seconds
+UNIVERSE = 0  # RT_SCOPE_UNIVERSE, which `ip` calls "global"
+HOST = 254  # RT_SCOPE_HOST
+TEMPORARY_LIFETIME = 2  # seconds; see `temporary_address`
 
-# Attributes of an interface, including nested ones.
+# Attributes of an interface (IFLA_*), including nested ones.
 HARDWARE_ADDRESS = 1
 HARDWARE_BROADCAST = 2
 NAME = 3
-LOWER = 5
-PER_FAMILY = 26
+LOWER = 5  # IFLA_LINK
+PER_FAMILY = 26  # IFLA_AF_SPEC
 MTU = 4
 MASTER = 10
 ALTERNATIVE_NAME = 53
-LINK_INFO, KIND, MASTER_KIND = 18, 1, 4  # IFLA_LINKINFO, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND
-KIND_DATA, MASTER_DATA = 2, 5  # IFLA_INFO_DATA, IFLA_INFO_SLAVE_DATA
-MODE, SOURCE_MODE = 1, 16  # IFLA_MACVLAN_MODE, MACVLAN_MODE_SOURCE
+LINK_INFO = 18  # IFLA_LINKINFO, which nests the next four
+KIND = 1  # IFLA_INFO_KIND
+KIND_DATA = 2  # IFLA_INFO_DATA
+MASTER_KIND = 4  # IFLA_INFO_SLAVE_KIND
+MASTER_DATA = 5  # IFLA_INFO_SLAVE_DATA
+MODE = 1  # IFLA_MACVLAN_MODE
+SOURCE_MODE = 16  # MACVLAN_MODE_SOURCE, one of its values
 VRF_TABLE = 1  # IFLA_VRF_TABLE, and also IFLA_VRF_PORT_TABLE
-DETAIL, NO_STATISTICS = 29, 0x8  # IFLA_EXT_MASK, RTEXT_FILTER_SKIP_STATS
+DETAIL = 29  # IFLA_EXT_MASK
+NO_STATISTICS = 0x8  # RTEXT_FILTER_SKIP_STATS, one of its bits
 CONFIGURATION = 1  # IFLA_INET_CONF
 PROMOTE_SECONDARIES = 20  # IPV4_DEVCONF_PROMOTE_SECONDARIES
-# Flags of an interface.
+# Flags of an interface (IFF_*).
 UP = 0x1
 LOOPBACK = 0x8
 RUNNING = 0x40
 NO_ARP = 0x80
 
 FAMILIES: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 16}  # address lengths in bytes
-HEADER = struct.Struct("=IHHII")  # length, kind, flags, sequence, port
-ATTRIBUTE = struct.Struct("=HH")  # length, kind
+HEADER = struct.Struct("=IHHII")  # nlmsghdr: length, kind, flags, sequence, port
+ATTRIBUTE = struct.Struct("=HH")  # nlattr: length, kind
 ERROR_NUMBER = struct.Struct("=i")  # a negative errno, or 0 for success
-ERROR, DONE = 2, 3  # message types common to all netlink families
+ERROR = 2  # NLMSG_ERROR, which is also the type of an acknowledgement
+DONE = 3  # NLMSG_DONE, the end of a dump
 REPEATED = 0xFFFFFFFF  # the sequence number of pre-packed, unacknowledged requests
 LARGEST_ERROR = 4095  # MAX_ERRNO: larger values are not error numbers
-# Flags of a request.
+# Flags of a request (NLM_F_*).
 REQUEST = 0x1
 ACK = 0x4
 ROOT = 0x100
@@ -99,7 +114,8 @@ CREATE = 0x400
 APPEND = 0x800
 # Flags of a reply.
 DUMP_INTERRUPTED = 0x10  # the data changed during the dump
-CAPPED, TEXTS = 0x100, 0x200  # on ERROR: the request's payload is omitted; attributes follow
+CAPPED = 0x100  # NLM_F_CAPPED: an ERROR omits the request's payload
+TEXTS = 0x200  # NLM_F_ACK_TLVS: attributes follow the error number
 MESSAGE_TEXT = 1  # NLMSGERR_ATTR_MSG: the error text of an extended ACK
 KIND_BITS = 0x3FFF  # an attribute's type; the other bits mark it as nested or big-endian
 NESTED = 0x8000  # NLA_F_NESTED, which netfilter requires
@@ -180,12 +196,14 @@ def new_address(
         flags = NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE  # see `addressing.subnet_routes`
         if address.prefix == 128 and not source:
             preferred = 0
-    payload = _described(address, number, flags, (preferred, lifetime), scope, marked, anchor)
+    payload = _addition_payload(
+        address, number, flags, (preferred, lifetime), scope, marked, anchor
+    )
     if label is not None and address.version == 4:
         if not label_fits(address.interface, label):
-            whole = f"{address.interface}:{label}"
+            full_label = f"{address.interface}:{label}"
             raise AddressError(
-                f"{address}: the label {whole!r} must be 1 to {LONGEST_LABEL} bytes long.",
+                f"{address}: the label {full_label!r} must be 1 to {LONGEST_LABEL} bytes long.",
                 errno.EINVAL,
             )
         payload += attribute(LABEL, os.fsencode(f"{address.interface}:{label}") + b"\0")
@@ -195,7 +213,10 @@ def new_address(
 
 
 def twin(address: Address, number: int, marked: bool) -> tuple[Request, Request]:
-    """Return requests to add and delete a copy of an IPv4 address, to answer during a re-add."""
+    """Return requests to add and delete a /31 copy of an IPv4 /32.
+
+    The copy keeps the IP answering while the /32 is deleted and added again.
+    """
     return temporary_address(address._replace(prefix=31), number, marked)
 
 
@@ -204,8 +225,9 @@ def temporary_address(address: Address, number: int, marked: bool) -> tuple[Requ
 
     It has no prefix route, is never a source address, and expires if it is left behind.
     """
-    lifetimes = 0 if address.version == 6 else TEMPORARY_LIFETIME, TEMPORARY_LIFETIME
-    payload = _described(address, number, NO_PREFIX_ROUTE, lifetimes, HOST, marked)
+    preferred = 0 if address.version == 6 else TEMPORARY_LIFETIME
+    lifetimes = (preferred, TEMPORARY_LIFETIME)
+    payload = _addition_payload(address, number, NO_PREFIX_ROUTE, lifetimes, HOST, marked)
     return Request(NEW_ADDRESS, ACK | CREATE, payload), delete_address(address, number)
 
 
@@ -214,7 +236,7 @@ def delete_address(address: Address, number: int, anchor: str | None = None) -> 
 
     :raises AddressError: the address is invalid.
     """
-    return Request(DELETE_ADDRESS, ACK, _header(address, number) + _ends(address, anchor))
+    return Request(DELETE_ADDRESS, ACK, _header(address, number) + _local_and_peer(address, anchor))
 
 
 def promote_secondaries(number: int) -> Request:
@@ -230,7 +252,8 @@ def set_link(number: int, changes: bytes) -> Request:
 
 def set_up(number: int, *, up: bool) -> Request:
     """Return a request that sets an interface up or down."""
-    return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, up * UP, UP))
+    flags = UP if up else 0
+    return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, flags, UP))
 
 
 def link_header(number: int) -> bytes:
@@ -265,24 +288,26 @@ def read_address(payload: memoryview) -> AddressMessage | None:
     size = FAMILIES.get(family)
     if size is None:
         return None
-    found = attributes(payload[ADDRESS_HEADER.size :])
+    fields = attributes(payload[ADDRESS_HEADER.size :])
     # On a point-to-point interface, PREFIX_ADDRESS is the peer's address.
-    packed = found.get(LOCAL_ADDRESS) or found.get(PREFIX_ADDRESS)
+    packed = fields.get(LOCAL_ADDRESS) or fields.get(PREFIX_ADDRESS)
     if packed is None or len(packed) != size or prefix > 8 * size:
         raise MalformedMessage(f"invalid address of family {family} with prefix length {prefix}")
-    if FLAGS in found:
-        (flags,) = unpack(NUMBER, found[FLAGS])
+    if FLAGS in fields:  # the header has only the lowest 8 bits
+        (flags,) = unpack(NUMBER, fields[FLAGS])
     valid: int | None = None
-    if CACHE_INFO in found:
-        seconds = unpack(CACHE, found[CACHE_INFO])[1]
+    if CACHE_INFO in fields:
+        _preferred, seconds, _created, _changed = unpack(CACHE, fields[CACHE_INFO])
         valid = None if seconds == FOR_EVER else seconds
-    label = text(found[LABEL]) if LABEL in found else ""
-    marked = ORIGIN in found and bytes(found[ORIGIN]) == bytes((PROTOCOL,))
+    label = text(fields[LABEL]) if LABEL in fields else ""
+    marked = ORIGIN in fields and bytes(fields[ORIGIN]) == bytes((PROTOCOL,))
     ip = format_ip(family, packed)
-    peer = bytes(found.get(PREFIX_ADDRESS, packed))
-    anchored = prefix == 32 and len(peer) == size == 4 and peer[0] == 127 and peer != packed
+    peer = bytes(fields.get(PREFIX_ADDRESS, packed))
+    # An anchor appears as the peer of an IPv4 /32, and is in 127.0.0.0/8.
+    is_single_ipv4 = prefix == 32 and len(peer) == size == 4
+    anchored = is_single_ipv4 and peer[0] == 127 and peer != packed
     anchor = format_ip(family, peer) if anchored else None
-    metric = unpack(NUMBER, found[METRIC])[0] if METRIC in found else 0
+    metric = unpack(NUMBER, fields[METRIC])[0] if METRIC in fields else 0
     return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor, metric)
 
 
@@ -299,23 +324,26 @@ def read_link(payload: memoryview) -> LinkMessage | None:
     family, hardware, number, flags, _ = unpack(LINK_HEADER, payload)
     if family != socket.AF_UNSPEC:
         return None  # an AF_BRIDGE deletion removes a port from its bridge, not from the host
-    found = attributes(payload[LINK_HEADER.size :])
-    name = text(found[NAME]) if NAME in found else None
-    mac = bytes(found[HARDWARE_ADDRESS]) if HARDWARE_ADDRESS in found else None
-    broadcast = bytes(found[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in found else None
-    promotes = _promotes(found.get(PER_FAMILY))
-    kinds = attributes(found[LINK_INFO]) if LINK_INFO in found else {}
-    master = kinds.get(MASTER_KIND)
-    macvlan = KIND in kinds and text(kinds[KIND]) == "macvlan"
-    lower = unpack(NUMBER, found[LOWER])[0] if macvlan and LOWER in found else None
-    port = text(master) if master and text(master) != "vrf" else None  # a VRF does not take frames
-    data = attributes(kinds[KIND_DATA]) if macvlan and KIND_DATA in kinds else {}
+    fields = attributes(payload[LINK_HEADER.size :])
+    name = text(fields[NAME]) if NAME in fields else None
+    mac = bytes(fields[HARDWARE_ADDRESS]) if HARDWARE_ADDRESS in fields else None
+    broadcast = bytes(fields[HARDWARE_BROADCAST]) if HARDWARE_BROADCAST in fields else None
+    promotes = _promotes(fields.get(PER_FAMILY))
+    link_info = attributes(fields[LINK_INFO]) if LINK_INFO in fields else {}
+    master_kind = link_info.get(MASTER_KIND)
+    is_macvlan_kind = KIND in link_info and text(link_info[KIND]) == "macvlan"
+    lower = unpack(NUMBER, fields[LOWER])[0] if is_macvlan_kind and LOWER in fields else None
+    # Unlike a bridge or bond, a VRF does not take over the frames of its members.
+    port = text(master_kind) if master_kind and text(master_kind) != "vrf" else None
+    macvlan_data = (
+        attributes(link_info[KIND_DATA]) if is_macvlan_kind and KIND_DATA in link_info else {}
+    )
     return LinkMessage(
         number, name, mac, flags, hardware, promotes, broadcast, port, lower,
-        mtu=read_number(found, MTU),
-        vrf=0 if port else read_number(found, MASTER),
-        table=_table(kinds),
-        selective=read_number(data, MODE) == SOURCE_MODE,
+        mtu=read_number(fields, MTU),
+        vrf=0 if port else read_number(fields, MASTER),
+        table=_table(link_info),
+        selective=read_number(macvlan_data, MODE) == SOURCE_MODE,
     )  # fmt: skip
 
 
@@ -329,8 +357,9 @@ def read_settings(payload: memoryview) -> int:
 
     :raises MalformedMessage: the payload cannot be parsed.
     """
-    number = read_number(attributes(payload[4:]), SETTINGS_OF)
-    return number - (1 << 32) if number >> 31 else number
+    number = read_number(attributes(payload[_SETTINGS_HEADER_SIZE:]), SETTINGS_OF)
+    is_negative = number >= 1 << 31  # the attribute is a signed 32-bit number
+    return number - (1 << 32) if is_negative else number
 
 
 def pack(ip: str) -> bytes:
@@ -357,7 +386,7 @@ def format_ip(family: int, packed: bytes | memoryview) -> str:
     return ip
 
 
-def _described(
+def _addition_payload(
     address: Address,
     number: int,
     flags: int,
@@ -369,36 +398,40 @@ def _described(
     """Return the payload that adds an address, without label; `lifetimes` is (preferred, valid)."""
     return (
         _header(address, number, scope)
-        + _ends(address, anchor)
+        + _local_and_peer(address, anchor)
         + attribute(FLAGS, NUMBER.pack(flags))
         + attribute(CACHE_INFO, CACHE.pack(*lifetimes, 0, 0))
         + (attribute(ORIGIN, bytes((PROTOCOL,))) if marked else b"")  # ignored before Linux 5.18
     )
 
 
-def _ends(address: Address, anchor: str | None) -> bytes:
-    own = pack(address.ip)
+def _local_and_peer(address: Address, anchor: str | None) -> bytes:
+    local = pack(address.ip)
     peer = pack(anchor or address.ip)
-    return attribute(LOCAL_ADDRESS, own) + attribute(PREFIX_ADDRESS, peer)
+    return attribute(LOCAL_ADDRESS, local) + attribute(PREFIX_ADDRESS, peer)
 
 
 def _header(address: Address, number: int, scope: int = UNIVERSE) -> bytes:
+    """Return the struct ifaddrmsg of a request about an address.
+
+    :raises AddressError: the prefix length is invalid.
+    """
     version6 = address.version == 6
     if not 0 <= address.prefix <= (128 if version6 else 32):
         raise AddressError(f"{address}: invalid prefix length.", errno.EINVAL)
     if version6:
         scope = UNIVERSE
     elif address.ip.startswith("127.") and address.prefix < 32:
-        scope = HOST
+        scope = HOST  # Linux requires the scope of the other addresses in the loopback subnet
     family = socket.AF_INET6 if version6 else socket.AF_INET
     return ADDRESS_HEADER.pack(family, address.prefix, 0, scope, number)
 
 
-def _table(kinds: Mapping[int, memoryview]) -> int:
+def _table(link_info: Mapping[int, memoryview]) -> int:
     """Return the routing table of a VRF or of one of its members, or else 0."""
     for kind, data in ((KIND, KIND_DATA), (MASTER_KIND, MASTER_DATA)):
-        if kind in kinds and data in kinds and text(kinds[kind]) == "vrf":
-            return read_number(attributes(kinds[data]), VRF_TABLE)
+        if kind in link_info and data in link_info and text(link_info[kind]) == "vrf":
+            return read_number(attributes(link_info[data]), VRF_TABLE)
     return 0
 
 
@@ -408,10 +441,10 @@ def _promotes(per_family: memoryview | None) -> bool | None:
         return None
     inet = attributes(per_family).get(socket.AF_INET)
     values = attributes(inet).get(CONFIGURATION) if inet is not None else None
-    at = (PROMOTE_SECONDARIES - 1) * NUMBER.size
-    if values is None or len(values) < at + NUMBER.size:
+    offset = (PROMOTE_SECONDARIES - 1) * NUMBER.size  # a reply has an array, numbered from 1
+    if values is None or len(values) < offset + NUMBER.size:
         return None
-    return bool(NUMBER.unpack_from(values, at)[0])
+    return bool(NUMBER.unpack_from(values, offset)[0])
 
 
 class Request(NamedTuple):
@@ -474,7 +507,7 @@ def split(received: memoryview) -> Iterator[Message]:
         if not HEADER.size <= length <= end - start:
             raise MalformedMessage(f"invalid message length {length}, {end - start} bytes left")
         yield Message(kind, flags, sequence, received[start + HEADER.size : start + length])
-        start += (length + 3) & ~3
+        start += (length + 3) & ~3  # padded to a multiple of 4 bytes
 
 
 def attributes(payload: memoryview) -> dict[int, memoryview]:
@@ -482,7 +515,7 @@ def attributes(payload: memoryview) -> dict[int, memoryview]:
 
     :raises MalformedMessage: an attribute is truncated.
     """
-    found = {}
+    by_kind = {}
     start = 0
     end = len(payload)
     while start < end:
@@ -491,9 +524,9 @@ def attributes(payload: memoryview) -> dict[int, memoryview]:
         length, kind = ATTRIBUTE.unpack_from(payload, start)
         if not ATTRIBUTE.size <= length <= end - start:
             raise MalformedMessage(f"invalid attribute length {length}, {end - start} bytes left")
-        found[kind & KIND_BITS] = payload[start + ATTRIBUTE.size : start + length]
-        start += (length + 3) & ~3
-    return found
+        by_kind[kind & KIND_BITS] = payload[start + ATTRIBUTE.size : start + length]
+        start += (length + 3) & ~3  # padded to a multiple of 4 bytes
+    return by_kind
 
 
 def unpack(layout: struct.Struct, payload: memoryview) -> tuple[int, ...]:
