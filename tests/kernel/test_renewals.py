@@ -52,6 +52,15 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.lifetimes(), equal_to([9, 9]))
         assert_that(self.renewal.packed[9], same_instance(packed))
 
+    def test_renewal_is_planned_again_after_the_host_gains_an_address(self) -> None:
+        """That address can change the scope that the VIPs need."""
+        self.renew()
+        packed = self.renewal.packed[9]
+        self.host.add((PLACE[0], bytes((198, 51, 100, 7)), 24), Entry(label=b"eth0"))
+        self.harness.advance()
+        assert_that(self.renew(), equal_to([None, None]))
+        assert_that(self.renewal.packed[9], not_(same_instance(packed)))
+
     def test_refused_renewal_does_not_affect_the_others(self) -> None:
         self.renew()
         self.host.refuse[PLACE[1]] = errno.EPERM, ""

@@ -189,7 +189,9 @@ class Table:
             message.prefix,
             Assigned(until, label, message.marked, serving),
         )
-        self.revision += self.order.add(message)  # by 1 if a VIP has an unexpected scope
+        has_unexpected_scope = self.order.add(message)  # may itself raise the revision
+        if has_unexpected_scope:
+            self.revision += 1
         self.subnet_routes.update(message)
 
     def remove_address(self, message: AddressMessage) -> None:
