@@ -216,7 +216,8 @@ class Shutdown:
             await self.finish(programs)
             await self._until(lambda: self._clock.seconds() >= deadline or self._handed_over(held))
             if self._reconciler.claims():
-                await self.release()  # a new configuration may have added data points meanwhile
+                # A new configuration may have given a failing release more time meanwhile.
+                await self.release()
         finally:
             self._timers.stop()
         if claims := self._reconciler.claims():
