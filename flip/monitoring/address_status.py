@@ -22,15 +22,15 @@ def address_states(node: NodeParts, system: str) -> dict[str, KeptStatus] | None
         return None
     return {
         datum: KeptStatus(
-            interface=found["interface"],
-            left=found["left"],
-            missing=found["missing"],
-            conflict=found["conflict"],
-            verified=found["verified"],
-            unanswered=found["unanswered"],
+            interface=state["interface"],
+            left=state["left"],
+            missing=state["missing"],
+            conflict=state["conflict"],
+            verified=state["verified"],
+            unanswered=state["unanswered"],
         )
         for datum in configured.data
-        if (found := node.addresses.status(system, datum)) is not None
+        if (state := node.addresses.status(system, datum)) is not None
     }
 
 
@@ -57,16 +57,18 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
             " running; the nodes agree on the owners of the VIPs over their link"
         )
         yield Alarm(AlarmCode.ADDRESS_YIELDED, text, name, name)
-    for name, ips in node.addresses.unanswered().items() if node.addresses else ():
+    unanswered = node.addresses.unanswered() if node.addresses else {}
+    for name, ips in unanswered.items():
         text = (
             f"{name}: {node.config.id} holds {few(ips)}, but peers get no ARP or neighbour reply"
-            f" for {'them' if ips[1:] else 'it'}, although the host answers on that link"
+            f" for {'them' if len(ips) > 1 else 'it'}, although the host answers on that link"
         )
         yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name, name)
     yield from _lost_paths(node)
 
 
 def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm for each system with a link on which a peer's probes no longer arrive."""
     findings: dict[str, list[str]] = {}
     lost = node.addresses.lost_paths() if node.addresses else {}
     for path, (system, datum) in sorted(lost.items()):
@@ -79,5 +81,6 @@ def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _gates(node: NodeParts) -> list[AnnouncementGate]:
-    gates = [one.gate for one in node.hooked_addresses if one.gate is not None]
+    """Return the gates that decide for which VIPs this node announces and answers (R10)."""
+    gates = [hooked.gate for hooked in node.hooked_addresses if hooked.gate is not None]
     return gates if node.addresses is None else [node.addresses.gate, *gates]

@@ -56,10 +56,10 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name, promote)
     yield from node.reconciler.roles.alarms()
     for name, system in node.reconciler.systems.items():
-        if (left := node.reconciler.pauses.left(name)) is not None:
+        if (seconds_left := node.reconciler.pauses.left(name)) is not None:
             message = (
-                f"{name}: paused for another {math.ceil(left / 60)} min, so this node does not"
-                " react to a failure of the service"
+                f"{name}: paused for another {math.ceil(seconds_left / 60)} min, so this node does"
+                " not react to a failure of the service"
             )
             yield Alarm(
                 AlarmCode.PAUSED, message, name, name, "Run 'flip resume' when you are done"
@@ -75,10 +75,12 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)
     witness = node.membership.witness
     if witness is not None and witness.missing:
-        why = f" ({witness.trouble})" if witness.trouble else ""
-        message = f"no witness responds{why}: if a node fails, there may be no quorum to fail over"
+        detail = f" ({witness.trouble})" if witness.trouble else ""
+        message = (
+            f"no witness responds{detail}: if a node fails, there may be no quorum to fail over"
+        )
         if not node.config.witness_counts:
-            message = f"no witness responds{why}; this cluster needs none, and can remove it"
+            message = f"no witness responds{detail}; this cluster needs none, and can remove it"
         yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
 
 
@@ -95,7 +97,7 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         yield _release_failed(name, datum, cause, "it may still be active here")
     for name, reconciler in node.reconciler.systems.items():
         permit = node.lease_client.permits.get(name)
-        threshold = RELEASE_FAILURES if permit is None else 1
+        threshold = RELEASE_FAILURES if permit is None else 1  # a lease leaves no time to retry
         for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:
                 continue

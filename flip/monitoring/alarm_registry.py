@@ -32,7 +32,7 @@ EVENT_KINDS = {
 }
 ALSO_WHEN_CLEARED = frozenset({"guard", "addresses"})
 
-_Key = tuple[AlarmCode, str]
+_Key = tuple[AlarmCode, str]  # an alarm's code and subject
 
 _log = Logger()
 
@@ -57,8 +57,8 @@ class AlarmRegistry:
         self._clock = clock
         self._journal = journal
         self._derived = alarms
-        self._reported: dict[_Key, Alarm] = {}
-        self._published: dict[_Key, Alarm] = {}
+        self._reported: dict[_Key, Alarm] = {}  # raised with `set`
+        self._published: dict[_Key, Alarm] = {}  # active at the last `publish`
         self._inherited: dict[_Key, Alarm] = {}  # from the previous run, and not raised again yet
         self._inherited_until = 0.0
         self._timers = Timers(clock)
@@ -68,7 +68,8 @@ class AlarmRegistry:
         """Raise or update an alarm, or clear it if `message` is None."""
         before = self._reported.get((code, subject))
         kind = EVENT_KINDS.get(code)
-        if message == (before and before.message):
+        previous_message = None if before is None else before.message
+        if message == previous_message:
             return
         if message is None:
             alarm = self._reported.pop((code, subject))
@@ -78,8 +79,8 @@ class AlarmRegistry:
         else:
             alarm = self._reported[code, subject] = Alarm(code, message, subject)
             _log.critical("{text} [{code}]", text=str(alarm), code=code.value)
-            known = self._inherited.get((code, subject))
-            if kind is not None and (known is None or known.message != message):
+            inherited = self._inherited.get((code, subject))
+            if kind is not None and (inherited is None or inherited.message != message):
                 self._note(kind, message, alarm)
         self._schedule()
 
@@ -111,8 +112,8 @@ class AlarmRegistry:
                 self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
         rediscovering = self._clock.seconds() < self._inherited_until
         self._inherited = {
-            key: one
-            for key, one in self._inherited.items()
+            key: alarm
+            for key, alarm in self._inherited.items()
             if rediscovering and key not in self._published
         }
         for key, alarm in before.items():
@@ -123,13 +124,17 @@ class AlarmRegistry:
         """Return the alarms that the event history shows as raised."""
         raised = (self._inherited | self._published).values()
         return AlarmsMemory(
-            tuple((one.code, one.message, one.subject, one.system) for one in raised)
+            tuple((alarm.code, alarm.message, alarm.subject, alarm.system) for alarm in raised)
         )
 
     def resume(self, memory: AlarmsMemory) -> None:
         """Record no second event for an alarm that lasts, and the end of one that does not."""
         codes = {code.value: code for code in AlarmCode}
-        alarms = (Alarm(codes[one[0]], *one[1:]) for one in memory.alarms if one[0] in codes)
+        alarms = (
+            Alarm(codes[code], message, subject, system)
+            for code, message, subject, system in memory.alarms
+            if code in codes
+        )
         self._inherited = {(alarm.code, alarm.subject): alarm for alarm in alarms}
         self._inherited_until = self._clock.seconds() + REDISCOVERY
 

@@ -30,7 +30,7 @@ class Arrivals(NamedTuple):
     @property
     def steps(self) -> int:
         """The number of acquisitions and confirmations that remain."""
-        return 2 * len(self.vacant) + len(self.unconfirmed)
+        return 2 * len(self.vacant) + len(self.unconfirmed)  # a vacant one needs both
 
     @property
     def awaited_confirmation(self) -> str:
@@ -51,7 +51,8 @@ def arrivals(
 ) -> Arrivals:
     """Return the data points that none of `owners` serves, and probe the holders in doubt.
 
-    The claims of a peer that has just died remain, so only peers that have responded `since` count.
+    The claims of a dead peer remain for a while, so a peer counts only if it has responded at or
+    after the time `since`.
     An older version reports no unconfirmed starts, so its claims suffice.
     """
     membership = node.membership
@@ -84,13 +85,13 @@ def arrivals(
 
 def _unconfirmed(node: NodeParts, held: set[Point], reported: frozenset[Point]) -> set[Point]:
     """Return the held data points that may be unconfirmed; a record names only the first few."""
-    found = held & reported
+    unconfirmed = held & reported
     if len(reported) >= impairments.NAMED:
         last = max(reported)
         systems = node.config.systems
-        found |= {
+        unconfirmed |= {
             (name, datum)
             for name, datum in held
             if (name, datum) > last and systems[name].confirms_starts
         }
-    return found
+    return unconfirmed

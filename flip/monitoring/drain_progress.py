@@ -46,12 +46,7 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     reconciler = node.reconciler
     # A removed system has a reconciler until it is released, and only its claims count.
     names = [name for name in only or reconciler.systems if name in node.config.systems]
-    claimed = [
-        (name, datum)
-        for name, claims in reconciler.claims().items()
-        if not only or name in only
-        for datum in claims
-    ]
+    claimed = _claimed(node, only)
     if not names and not claimed:
         return DrainProgress("served", "this node has no systems")
     if not node.membership.ready:
@@ -65,13 +60,8 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     vacant = data_of(pending.vacant)
     steps = handover.steps
     longest = max((step_allowance(node.config.systems[name]) for name in names), default=0.0)
-    obstacles = {name: next(_obstacles(node, name, handover), None) for name in names}
-    if blocked := {name: why for name, why in obstacles.items() if why}:
-        text = "; ".join(blocked.values())
-        unfinished = {name for name, _ in (*pending.vacant, *pending.unconfirmed)}
-        if others := sorted(unfinished - blocked.keys()):
-            text += f"; the handover of {few(others, NAMED)} has not finished"
-        return DrainProgress("blocked", text, steps, longest)
+    if blockage := _blockage(node, names, handover):
+        return DrainProgress("blocked", blockage, steps, longest)
     if vacant and not handover.unreleased and (peers := _better_informed(node, pending.vacant)):
         return DrainProgress(
             "unknown",
@@ -85,6 +75,30 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     )
     caveat = pause_caveat(node, owners)
     return DrainProgress("served", f"other nodes serve {few(names, NAMED)}{caveat}")
+
+
+def _claimed(node: NodeParts, only: Sequence[str] | None) -> list[Point]:
+    """Return the data points that this node still claims in the drained systems."""
+    return [
+        (name, datum)
+        for name, claims in node.reconciler.claims().items()
+        if not only or name in only
+        for datum in claims
+    ]
+
+
+def _blockage(node: NodeParts, names: Sequence[str], handover: HandoverProgress) -> str | None:
+    """Describe the first obstacle of each drained system; return None if there is none."""
+    obstacles = {name: next(_obstacles(node, name, handover), None) for name in names}
+    blocked = {name: obstacle for name, obstacle in obstacles.items() if obstacle}
+    if not blocked:
+        return None
+    text = "; ".join(blocked.values())
+    pending = handover.pending
+    unfinished = {name for name, _ in (*pending.vacant, *pending.unconfirmed)}
+    if unblocked := sorted(unfinished - blocked.keys()):
+        text += f"; the handover of {few(unblocked, NAMED)} has not finished"
+    return text
 
 
 def _better_informed(node: NodeParts, vacant: Sequence[Point]) -> set[str]:
@@ -110,8 +124,8 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
             yield f"this node is the primary of {name}, so switch the service over to a standby"
         else:
             yield f"no other node is eligible for {name}, so this node keeps serving it"
-    if Phase.HELD in system.claims().values() and (why := why_kept(node, name)):
-        yield f"this node keeps serving {name} while {why}"
+    if Phase.HELD in system.claims().values() and (reason := why_kept(node, name)):
+        yield f"this node keeps serving {name} while {reason}"
     for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
         if failing_system == name:
             yield f"{name}: the release of {datum} is failing: {system.holdings[datum].error}"
@@ -136,9 +150,16 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
             " configuration (run 'flip health' for the cause)"
         )
         return
+    yield from _outdated_successors(node, name, kept)
+
+
+def _outdated_successors(node: NodeParts, name: str, kept: Sequence[str]) -> Iterator[str]:
+    """Yield the reason if some of the `kept` data points wait for peers that are outdated."""
+    view = node.reconciler.cluster_view
+    system = node.reconciler.systems[name]
     peers = view.candidates(name).servers - {node.config.id}
     behind = peers & view.caretaking.passed_over(name)
-    if single_owner:
+    if system.system.type in ONE_OWNER:
         awaited = {
             datum: id
             for datum in kept
@@ -171,10 +192,10 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     for name in names:
         if name not in verdict:
             yield "this node to be a member of the cluster"
-        elif wrong := verdict[name]["unserved"] + verdict[name].get("moving", []):
-            yield f"other nodes to serve {few(wrong, NAMED)}"
-        elif wrong := verdict[name]["twice"]:
-            yield f"the split brain of {few(wrong, NAMED)} to end"
+        elif unserved := verdict[name]["unserved"] + verdict[name].get("moving", []):
+            yield f"other nodes to serve {few(unserved, NAMED)}"
+        elif held_twice := verdict[name]["twice"]:
+            yield f"the split brain of {few(held_twice, NAMED)} to end"
 
 
 def _awaited_step(node: NodeParts, handover: HandoverProgress) -> str:

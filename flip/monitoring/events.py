@@ -175,5 +175,11 @@ def plain(event: Event) -> dict[str, Any]:
         "severity": about.severity,
         "subject": about.subject,
     }
-    known = {name: value for name, value in fields.items() if value is not None}
-    return {"id": event.id, "time": event.time, "kind": event.kind, "text": event.text, **known}
+    applicable = {name: value for name, value in fields.items() if value is not None}
+    return {
+        "id": event.id,
+        "time": event.time,
+        "kind": event.kind,
+        "text": event.text,
+        **applicable,
+    }

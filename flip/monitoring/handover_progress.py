@@ -113,6 +113,6 @@ def data_of(points: Iterable[Point]) -> list[str]:
     return [datum for _, datum in points]
 
 
-def _add(found: PointsByNode, id: str, points: list[Point]) -> None:
+def _add(by_node: PointsByNode, id: str, points: list[Point]) -> None:
     if points:
-        found[id] = points
+        by_node[id] = points

@@ -1,4 +1,9 @@
-"""Tells a handover from an outage: which gaps in service are planned, and still on schedule."""
+"""Tells a handover from an outage: which gaps in service are planned, and still on schedule.
+
+A gap is planned if its cause is in `PLANNED`, and on schedule until the system's `allowance` and
+one round of gossip have passed. `MoveTracker` feeds `Handovers` with membership and configuration
+changes, and the health verdict reads the result as `Transitions`.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +81,7 @@ class Handovers:
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
         self._earlier: dict[tuple[str, str, str], float] = {}  # releases that the last run saw
-        self._resumed = -math.inf
+        self._resumed = -math.inf  # when this run took over the memory of the last one
 
     def memory(self) -> HandoversMemory:
         """Return the current state."""
@@ -91,13 +96,15 @@ class Handovers:
     def resume(self, memory: HandoversMemory) -> None:
         """Give no release or peer more time because this node has restarted."""
         self._earlier = {(name, datum, owner): at for name, datum, owner, at in memory.releases}
-        self._role_changed, self._resumed = dict(memory.turned), self._clock.seconds()
+        self._role_changed = dict(memory.turned)
+        self._resumed = self._clock.seconds()
 
     def remembers(self, system: str, owner: str) -> bool:
         """Return whether the previous run saw a member begin a release in a system."""
         return any((name, id) == (system, owner) for name, _, id in self._earlier)
 
     def _began(self, system: str, datum: str, loss: OwnerLoss) -> float:
+        """Return when a release began; the previous run may have seen it first."""
         if loss.began > self._resumed + RESTART_GRACE:
             return loss.began  # a later release
         return min(loss.began, self._earlier.get((system, datum, loss.owner), math.inf))
@@ -107,7 +114,8 @@ class Handovers:
         returned = change.state.present and not change.state_before.present
         resuming = self._clock.seconds() < self._resumed + RESTART_GRACE
         familiar = resuming and change.record_before is None  # the previous run knew this peer
-        if returned or (_role(change.record) != _role(change.record_before) and not familiar):
+        role_differs = _role(change.record) != _role(change.record_before)
+        if returned or (role_differs and not familiar):
             self._role_changed[change.member] = self._clock.seconds()
         before = change.record_before
         after = change.record
@@ -118,23 +126,19 @@ class Handovers:
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
-        before, self._config, now = self._config, config, self._clock.seconds()
+        before = self._config
+        self._config = config
+        now = self._clock.seconds()
         added = self._added
         self._added = {}
-        lost, gained = changed_slots(before.systems, config.systems)
-        # A resource that comes from a different data point must be released there first.
-        allowances = {name: allowance(system) for name, system in before.systems.items()}
-        release = {one.resource: allowances[one.system] for one in sorted(lost)}
-        waits = {
-            one[1:]: release[one.resource] for one in sorted(gained) if one.resource in release
-        }
+        waits = _release_waits(before, config)
         for name, system in config.systems.items():
             old = before.systems.get(name)
-            known = added.get(name, {})
+            added_earlier = added.get(name, {})
             self._added[name] = {
-                datum: known.get(datum, now + waits.get((name, datum), 0.0))
+                datum: added_earlier.get(datum, now + waits.get((name, datum), 0.0))
                 for datum in system.data
-                if datum in known or old is None or datum not in old.points
+                if datum in added_earlier or old is None or datum not in old.points
             }
             if system != old or config.servers_of(name) != before.servers_of(name):
                 self._reconfigured[name] = now
@@ -146,39 +150,62 @@ class Handovers:
         now = self._clock.seconds()
         config = self._config
         gossip = config.gossip_interval + config.ping_timeout
-        began = now - gossip - allowance(system)
-        added = self._added.get(system.name, {})
-        moving: dict[str, str | None] = {one: None for one, at in added.items() if at > began}
-        releasing = {}
-        overtaken = set()
-        overdue = set()
-        for datum, loss in self._losses.get(system.name, {}).items():
-            reason = loss.cause and loss.cause.reason
-            moving.pop(datum, None)
-            if loss.taken is not None and reason != "double" and loss.taken[1] > now - gossip:
-                overtaken.add(datum)
-            if loss.since == math.inf:
-                since = self._began(system.name, datum, loss)
-                if since > began or not has_parts(system, datum):
-                    releasing[datum] = loss.owner
-                if -math.inf < since <= began:
-                    overdue.add(datum)
-            elif loss.since is not None and loss.since > began and reason in PLANNED:
-                moving[datum] = None if reason in REQUESTED else loss.owner
+        # Gossip has spread all news from before `spread`, and work begun before `cutoff` is late.
+        spread = now - gossip
+        cutoff = spread - allowance(system)
+        releasing, overdue = self._releases(system, cutoff)
+        overtaken = self._overtaken(system, spread)
         narrowed = self._narrowed.get(system.name, -math.inf)
-        if narrowed > now - gossip:
+        if narrowed > spread:
             overtaken.update(system.data)  # former replicas have yet to begin their releases
         return Transitions(
-            moving,
-            releasing,
-            frozenset(overtaken),
-            frozenset(id for id, at in self._role_changed.items() if at > began),
-            self._reconfigured.get(system.name, -math.inf) > began,
-            frozenset(overdue),
-            frozenset(id for id, at in self._started.items() if at > began),
-            narrowed > began,
-            self._activated > now - gossip,
+            moving=self._moving(system, cutoff),
+            releasing=releasing,
+            overtaken=frozenset(overtaken),
+            arriving=frozenset(id for id, at in self._role_changed.items() if at > cutoff),
+            reconfigured=self._reconfigured.get(system.name, -math.inf) > cutoff,
+            overdue=frozenset(overdue),
+            starting=frozenset(id for id, at in self._started.items() if at > cutoff),
+            narrowed=narrowed > cutoff,
+            activating=self._activated > spread,
         )
+
+    def _moving(self, system: System, cutoff: float) -> dict[str, str | None]:
+        """Return the data points that were added, or released as planned, after `cutoff`."""
+        added = self._added.get(system.name, {})
+        moving: dict[str, str | None] = {datum: None for datum, at in added.items() if at > cutoff}
+        for datum, loss in self._losses.get(system.name, {}).items():
+            moving.pop(datum, None)
+            reason = _reason(loss)
+            ended_recently = loss.since is not None and cutoff < loss.since < math.inf
+            if ended_recently and reason in PLANNED:
+                moving[datum] = None if reason in REQUESTED else loss.owner
+        return moving
+
+    def _releases(self, system: System, cutoff: float) -> tuple[dict[str, str], set[str]]:
+        """Return the owners that serve while they release, by data point, and the late releases."""
+        releasing = {}
+        overdue = set()
+        for datum, loss in self._losses.get(system.name, {}).items():
+            if loss.since != math.inf:
+                continue  # the owner no longer holds it
+            began = self._began(system.name, datum, loss)
+            if began > cutoff or not has_parts(system, datum):
+                releasing[datum] = loss.owner
+            if -math.inf < began <= cutoff:
+                overdue.add(datum)
+        return releasing, overdue
+
+    def _overtaken(self, system: System, spread: float) -> set[str]:
+        """Return the data points whose new claim arrived after `spread`, ahead of the release."""
+        overtaken = set()
+        for datum, loss in self._losses.get(system.name, {}).items():
+            if loss.taken is None or _reason(loss) == "double":  # the reason of a split brain
+                continue
+            _, taken_at = loss.taken
+            if taken_at > spread:
+                overtaken.add(datum)
+        return overtaken
 
 
 def allowance(system: System) -> float:
@@ -192,6 +219,25 @@ def allowance(system: System) -> float:
     )
 
 
+def _release_waits(before: Config, after: Config) -> dict[tuple[str, str], float]:
+    """Return, by system and data point, the seconds that a change may wait for a release.
+
+    A resource that comes from a different data point must be released there first.
+    """
+    lost, gained = changed_slots(before.systems, after.systems)
+    allowances = {name: allowance(system) for name, system in before.systems.items()}
+    release_time = {slot.resource: allowances[slot.system] for slot in sorted(lost)}
+    return {
+        (slot.system, slot.datum): release_time[slot.resource]
+        for slot in sorted(gained)
+        if slot.resource in release_time
+    }
+
+
+def _reason(loss: OwnerLoss) -> str | None:
+    return None if loss.cause is None else loss.cause.reason
+
+
 def _starts(before: Record | None, after: Record) -> bool:
     """Return whether a record is the first of a run or configuration, as far as is known."""
     if before is None:
@@ -200,4 +246,7 @@ def _starts(before: Record | None, after: Record) -> bool:
 
 
 def _role(record: Record | None) -> object:
-    return record and (record.status, record.ineligible, record.standings, record.config_digest)
+    """Return the parts of a record that decide what the placement assigns to its member."""
+    if record is None:
+        return None
+    return record.status, record.ineligible, record.standings, record.config_digest

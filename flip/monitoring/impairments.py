@@ -1,4 +1,8 @@
-"""Determines this node's impairments, and publishes them in its record."""
+"""Determines this node's impairments, and publishes them in its record.
+
+An *impairment* is a fault that only the node itself can see, such as a silent witness or a missing
+address. Peers need them for the health verdict; the placement does not depend on them.
+"""
 
 from __future__ import annotations
 
@@ -52,15 +56,18 @@ def _defects(node: NodeParts) -> Defects:
     leftover: set[Point] = set()
     claimants = node.reconciler.cluster_view.present_claimants
     for name, system in node.reconciler.systems.items():
-        for datum, one in system.holdings.items():
-            if one.error is not None:
+        for datum, holding in system.holdings.items():
+            if holding.error is not None:
                 failing.add((name, datum))
-            gone = one.missing or one.relapse is not None or (name, datum) in addresses.missing
-            if one.phase is Phase.HELD and gone:
+            gone = (
+                holding.missing or holding.relapse is not None or (name, datum) in addresses.missing
+            )
+            if holding.phase is Phase.HELD and gone:
                 missing.add((name, datum))
-            going = one.recorded and one.phase in (Phase.UNSURE, Phase.RELEASING)
-            going = going or one.superseded
-            if going and system.single_owner and Phase.HELD in claimants(name, datum).values():
+            # A leftover may still be active here, although a different node holds it.
+            unreleased = holding.recorded and holding.phase in (Phase.UNSURE, Phase.RELEASING)
+            may_be_leftover = (unreleased or holding.superseded) and system.single_owner
+            if may_be_leftover and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))
     starts = _unconfirmed_starts(node)
     return addresses._replace(
@@ -86,7 +93,9 @@ def _blocked(node: NodeParts) -> Iterator[Point]:
     """Yield the data points that only an address conflict keeps this node from acquiring."""
     systems = node.reconciler.systems
     claimants = node.reconciler.cluster_view.present_claimants
-    for name, datum in () if node.addresses is None else node.addresses.blocked():
+    if node.addresses is None:
+        return
+    for name, datum in node.addresses.blocked():
         if name in systems and systems[name].pending(datum) and not claimants(name, datum):
             yield name, datum
 
@@ -110,7 +119,8 @@ class ImpairmentReporter:
         node = self._node
         encoded = impairments(node).encode(node.config.servers)
         node.membership.own.amend(impairments=encoded)
-        phases = (one for some in node.membership.own.claims.values() for one in some.values())
+        claims = node.membership.own.claims.values()
+        phases = (phase for by_datum in claims for phase in by_datum.values())
         steady = not encoded and all(phase is Phase.HELD for phase in phases)
         self._timers.start(PERIOD if steady else RECHECK, self.run)
 
@@ -125,8 +135,10 @@ class ImpairmentReporter:
 
     def _changed(self, change: Change) -> None:
         node = self._node
-        own = change.member == node.config.id and change.claims is not change.claims_before
-        if own and self._timers.pending(self.run) and _unconfirmed_starts(node):
+        own_claims_changed = (
+            change.member == node.config.id and change.claims is not change.claims_before
+        )
+        if own_claims_changed and self._timers.pending(self.run) and _unconfirmed_starts(node):
             self.run()  # a peer would take the claim alone for a confirmed start
-        elif own:
+        elif own_claims_changed:
             self.soon()

@@ -103,10 +103,11 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
         silent = node.lease_client.unreachable(name)
         terms = permit.claimant.terms
         if silent:
-            left = len(terms.voters) - len(silent)
+            remaining = len(terms.voters) - len(silent)
             message = (
                 f"{name}: no lease grants from {_describe(silent)};"
-                f" {portion(left, len(terms.voters), 'voter')} remaining, {terms.quorum} required"
+                f" {portion(remaining, len(terms.voters), 'voter')} remaining,"
+                f" {terms.quorum} required"
             )
             yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name, _remedy(node, silent))
 

@@ -54,7 +54,8 @@ class LocalMoves:
             if held.phase in (Phase.HELD, Phase.RELEASING) and not continued:
                 self._reported |= {(held.system, member): held.datum for member in held.members}
                 self._changed(
-                    held.system, [one for one in held.members if (held.system, one) not in adopted]
+                    held.system,
+                    [member for member in held.members if (held.system, member) not in adopted],
                 )
         self._reconciler.ownership.subscribe(self._changed)
         self._moves.observers.append(self._moved)
@@ -65,12 +66,14 @@ class LocalMoves:
         self._report(list(self._unreported))
 
     def _changed(self, system: str, members: Sequence[str]) -> None:
+        """Note that the events about some resources may be out of date."""
         now = self._clock.seconds()
         for member in members:
             self._unreported[system, member] = now
         self._timers.ensure(DELAY, self._expire)
 
     def _moved(self, kind: str, about: EventDetails) -> None:
+        """Note what a move event says about this node, and whether that matches its holdings."""
         if (
             kind == UNSERVED
             or about.system is None
@@ -118,13 +121,16 @@ class LocalMoves:
             system: self._moves.pending(system, claims.get(system, {}))
             for system in {system for system, _ in resources}
         }
-        return [
-            one
-            for one in resources
-            if held.get(one, self._reported.get(one)) not in pending[one[0]]
-        ]
+        ready = []
+        for resource in resources:
+            system, _ = resource
+            datum = held.get(resource, self._reported.get(resource))
+            if datum not in pending[system]:
+                ready.append(resource)
+        return ready
 
     def _report(self, resources: Sequence[Resource]) -> None:
+        """Record the missing events: `released` for lost resources, and `taken` for held ones."""
         held = self._reconciler.ownership.held
         released = defaultdict[str, dict[str, str]](dict)
         kept = defaultdict[str, dict[str, str]](dict)
@@ -150,5 +156,6 @@ class LocalMoves:
 
     def _undecided(self, resource: Resource) -> bool:
         """Return whether the node may still keep the resource, as after a restart."""
-        system = self._reconciler.systems.get(resource[0])
+        name, _ = resource
+        system = self._reconciler.systems.get(name)
         return system is not None and system.claims().get(self._reported[resource]) is Phase.UNSURE

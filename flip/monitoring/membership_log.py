@@ -49,7 +49,8 @@ class MembershipLogger:
 
     def _note_member(self, member: str, kind: str, text: str, *, routine: bool = False) -> None:
         """Log and record an event about a member; the pass that reacts to it writes it to disk."""
-        (_log.debug if routine else _log.info)("{text}", text=text)
+        log = _log.debug if routine else _log.info
+        log("{text}", text=text)
         self._journal.note_event(kind, text, EventDetails(source=member), defer=True)
 
     def _changed(self, change: Change) -> None:
@@ -75,10 +76,10 @@ class MembershipLogger:
     def _report_votes(self, change: Change) -> None:
         config = self._config.current
         votes = len(counted(change.votes, len(config.servers), config.quorum))
-        before = len(change.votes - change.new_votes)
+        earlier_votes = len(change.votes - change.new_votes)
         suspected = change.state is State.PROBABLY_DOWN
         # In a large cluster every node votes, and an event costs more than ten votes.
-        if suspected and before and config.quorum > SMALL_QUORUM:
+        if suspected and earlier_votes and config.quorum > SMALL_QUORUM:
             return
         voters = voter_names(change.votes)
         if len(voters) > 2 * SMALL_QUORUM:
@@ -112,10 +113,10 @@ class MembershipLogger:
             self._note_member(
                 member, "restarted", f"{member} restarted (incarnation {after.incarnation})"
             )
-        elif after.restart == RestartState.RESTARTING != before.restart:
+        elif after.restart == RestartState.RESTARTING and before.restart != after.restart:
             grace = f"its resources fail over if it is not back within {RESTART_GRACE:.0f} s"
             self._note_member(member, "restarting", f"{member} is restarting; {grace}")
-        elif after.status == Status.LEAVING != before.status:
+        elif after.status == Status.LEAVING and before.status != after.status:
             self._note_member(member, "leaving", f"{member} is leaving: graceful shutdown started")
         else:
             self._report_eligibility(before, after)
@@ -125,9 +126,10 @@ class MembershipLogger:
             was = displayed_standing(before, system)
             state = displayed_standing(after, system)
             # A health check that passes for the first time is the normal case, and is not logged.
-            known = (was, state) != ("unknown", "fit")
-            if state not in (was, "unknown") and known:
-                now, then = (LABELS.get(one, one) for one in (state, was))
+            first_pass = (was, state) == ("unknown", "fit")
+            if state not in (was, "unknown") and not first_pass:
+                now = LABELS.get(state, state)
+                then = LABELS.get(was, was)
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
                 self.note("standing", text, EventDetails(system, source=after.member))
         for system, old, new in penalty_changes(before, after):
@@ -148,14 +150,16 @@ class MembershipLogger:
                 )
             else:
                 nodes = portion(reached, total, "node")
-                why = f"{nodes} reachable including this one, {needed} required"
+                reason = f"{nodes} reachable including this one, {needed} required"
                 if reached >= needed:
-                    why = "waiting for fresh responses from peers"
+                    reason = "waiting for fresh responses from peers"
                 elif reached >= quorum_tracker.needed(witnessed=True):
                     refused = membership.refusals.blocks_witness
-                    why += f" because {'a peer refuses it' if refused else 'no witness responds'}"
+                    reason += (
+                        f" because {'a peer refuses it' if refused else 'no witness responds'}"
+                    )
                 effect = "this node acquires no resources until quorum is restored"
-                self.warn("out-of-touch", f"quorum lost: {why}; {effect}")
+                self.warn("out-of-touch", f"quorum lost: {reason}; {effect}")
         if membership.ready != self._was_ready:
             self._was_ready = membership.ready
             if self._was_ready:

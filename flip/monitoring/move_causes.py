@@ -79,8 +79,8 @@ class FailbackWaits:
         before = change.record_before
         after = change.record
         incumbents = self._incumbents.pop((member, system), None)  # None if it began unseen
-        found = self._config.current.systems.get(system)
-        if found is None or not math.isinf(found.failback):
+        configured = self._config.current.systems.get(system)
+        if configured is None or not math.isinf(configured.failback):
             return False
         if before is None or after is None or before.boot != after.boot:
             return False
@@ -90,14 +90,18 @@ class FailbackWaits:
         """Return the eligible peers of a member that have claims, and no higher penalty."""
         roster = self._roster
         penalty = _demotion(roster[member].record, system)
-        return [
-            id
-            for id in (roster.me, *roster.others)
-            if id != member and roster.present(id) and (roster[id].claims or NO_CLAIMS).get(system)
-            if (record := roster[id].record) is not None and record.status == Status.ACTIVE
-            if state_without_setting(record, system) is EligibilityState.FIT
-            if _demotion(record, system) <= penalty
-        ]
+        serving = []
+        for id in (roster.me, *roster.others):
+            if id == member or not roster.present(id):
+                continue
+            record = roster[id].record
+            claims = roster[id].claims or NO_CLAIMS
+            if not claims.get(system) or record is None or record.status != Status.ACTIVE:
+                continue
+            is_fit = state_without_setting(record, system) is EligibilityState.FIT
+            if is_fit and _demotion(record, system) <= penalty:
+                serving.append(id)
+        return serving
 
 
 class MoveCauses:
@@ -131,33 +135,36 @@ class MoveCauses:
         """Record the causes that follow from a membership change."""
         before = change.record_before
         after = change.record
-        present = change.state.present
-        was_present = change.state_before.present
-        if was_present and not present:
+        if change.state_before.present and not change.state.present:
             self.changed(_absence(change))
         if after is None:
             return
         if _configuration(before) not in (None, _configuration(after)):
             self.changed(CONFIGURATION)
-        acts = present and after.status == Status.ACTIVE
-        if acts and not (was_present and before is not None and before.status == Status.ACTIVE):
+        if _is_active(change.state, after) and not _is_active(change.state_before, before):
             self.changed(Cause("back", f"{change.member} came online"))
         elif after.status == Status.LEAVING and (before is None or before.status != after.status):
             self.changed(_stopped(change.member))
         self._learn_penalties(before, after)
         if before is not None and (before.ineligible or after.ineligible):
-            for system in {*before.ineligible, *after.ineligible}:
-                state = state_without_setting(after, system)
-                was = state_without_setting(before, system)
-                if state is was:
-                    state = displayed_state(after, system)
-                    was = displayed_state(before, system)
-                if state is EligibilityState.FIT is not was:
-                    self.changed(self._recovery(change, system, was), system)
-                elif state is not was and state in STATE_CAUSES:
-                    self.changed(self._ineligibility(after, system, state), system)
-                    if state is EligibilityState.RETURNED and self._waits is not None:
-                        self._waits.began(change.member, system)
+            self._learn_eligibility(change, before, after)
+
+    def _learn_eligibility(self, change: Change, before: Record, after: Record) -> None:
+        """Record a cause for each system in which a member's eligibility state has changed."""
+        for system in {*before.ineligible, *after.ineligible}:
+            state = state_without_setting(after, system)
+            was = state_without_setting(before, system)
+            if state is was:  # only a harmful host setting can have come or gone
+                state = displayed_state(after, system)
+                was = displayed_state(before, system)
+            if state is was:
+                continue
+            if state is EligibilityState.FIT:
+                self.changed(self._recovery(change, system, was), system)
+            elif state in STATE_CAUSES:
+                self.changed(self._ineligibility(after, system, state), system)
+                if state is EligibilityState.RETURNED and self._waits is not None:
+                    self._waits.began(change.member, system)
 
     def _learn_penalties(self, before: Record | None, after: Record) -> None:
         member = after.member
@@ -218,8 +225,8 @@ class MoveCauses:
 
     def of_placement(self, system: str) -> Cause:
         """Return why the placement of a system changed."""
-        known = [self._latest[name] for name in ("", system) if name in self._latest]
-        at, cause = max(known, default=(0.0, RECOMPUTED))
+        changes = [self._latest[name] for name in ("", system) if name in self._latest]
+        at, cause = max(changes, default=(0.0, RECOMPUTED))
         return cause if self._seconds() - at <= RECENT else RECOMPUTED
 
     def of_first(self) -> Cause:
@@ -229,13 +236,13 @@ class MoveCauses:
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
         member = record.member
         cause = exclusion_cause(record, system)
-        why = self._own(system) if member == self._me else None
+        own_reason = self._own(system) if member == self._me else None
         if cause is ExclusionCause.SETTING and state_without_setting(record, system) is state:
             cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
         if cause is not ExclusionCause.UNTOLD and state in (cause.state, EligibilityState.EXCLUDED):
-            return Cause(cause.reason, f"{member}: {why or cause.message}")
+            return Cause(cause.reason, f"{member}: {own_reason or cause.message}")
         reason, text = STATE_CAUSES[state]
-        return Cause(reason, f"{member}: {why}" if why else text.format(member))
+        return Cause(reason, f"{member}: {own_reason}" if own_reason else text.format(member))
 
     def _recovery(self, change: Change, system: str, was: EligibilityState) -> Cause:
         member = change.member
@@ -248,7 +255,12 @@ class MoveCauses:
 
 
 def _demotion(record: Record | None, system: str) -> tuple[bool, int]:
+    """Return a sort key for how far a member is demoted: by a host setting, then by penalty."""
     return is_excluded_by_setting(record, system), check_penalty(record, system)
+
+
+def _is_active(state: State, record: Record | None) -> bool:
+    return state.present and record is not None and record.status == Status.ACTIVE
 
 
 def _absence(change: Change) -> Cause:
@@ -268,4 +280,7 @@ def _stopped(member: str) -> Cause:
 
 
 def _configuration(record: Record | None) -> object:
-    return record and (record.config_digest, record.config_version, record.revision)
+    """Return what identifies the configuration of a record's member; None without a record."""
+    if record is None:
+        return None
+    return record.config_digest, record.config_version, record.revision

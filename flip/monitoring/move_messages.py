@@ -24,16 +24,16 @@ def message(kind: str, about: EventDetails, cause: str) -> str:
 
 
 def _taken(about: EventDetails) -> str:
-    what = _named(about)
+    data = _named(about)
     gap = ""
     if about.unserved is not None and about.unserved >= SHORTEST:
         gap = f" after up to {about.unserved:.1f} s without an owner"
     if about.source is None:
-        return f"{about.target} acquired {what}"
+        return f"{about.target} acquired {data}"
     if about.source == about.target:
         verb = "re-announced" if about.reason == REANNOUNCED.reason else "reacquired"
-        return f"{about.target} {verb} {what}{gap}"
-    return f"{what} moved from {about.source} to {about.target}{gap}"
+        return f"{about.target} {verb} {data}{gap}"
+    return f"{data} moved from {about.source} to {about.target}{gap}"
 
 
 def _released(about: EventDetails) -> str:

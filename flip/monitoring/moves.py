@@ -3,6 +3,10 @@
 Every node reports every move once, based on the gossiped claims, because a failed node cannot
 report its own. Moves with the same source, target and cause at about the same time are merged into
 one event.
+
+When an owner begins a release or loses its claims, the tracker keeps an `OwnerLoss` for those data
+points. The next acquisition completes the move and removes it. Gossip can deliver the two halves in
+either order, so an early acquisition waits in `OwnerLoss.taken`.
 """
 
 from __future__ import annotations
@@ -30,14 +34,15 @@ from flip.timers import Timers
 from flip.wire.claims import Phase, differing
 from flip.wire.messages import Status
 
-GATHER, PAUSE = 1.0, 0.1  # seconds to wait for similar moves: in total, and between checks
+GATHER = 1.0  # seconds to wait for similar moves, in total
+PAUSE = 0.1  # seconds between two checks for similar moves
 LATE = 5.0  # seconds without an owner before an `unserved` event
 
 T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
 
-_Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]
-_Key = tuple[str, str, str | None, str | None, Cause]  # kind, system, source, target
+_Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]  # system, old, new, data
+_Key = tuple[str, str, str | None, str | None, Cause]  # kind, system, source, target, cause
 
 _log = Logger()
 
@@ -98,15 +103,17 @@ class MoveTracker:
         now = self._clock.seconds()
         for held in self._journal.held():
             phase = claims.get(held.system, {}).get(held.datum)
+            was_lost = held.phase is Phase.HELD and phase is not Phase.HELD
             if phase is Phase.RELEASING:  # continued after a graceful restart
                 self._lose(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
-            elif held.phase is Phase.HELD is not phase and self._has_one_owner(held.system):
+            elif was_lost and self._has_one_owner(held.system):
                 self._losses[held.system][held.datum] = loss
         self._membership.roster.subscribe(self._changed)
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
-        self._former, self._config.current = self._config.current, config
+        self._former = self._config.current
+        self._config.current = config
         self.handovers.switch(config)
         for system, losses in self._losses.items():
             configured = self._points(system)
@@ -137,7 +144,7 @@ class MoveTracker:
         losses = map(self._losses[system].get, members.values())
         causes = [loss.cause if loss else None for loss in losses]
         for cause, part in _grouped(list(members), causes):
-            data = tuple(dict.fromkeys(members[one] for one in part))
+            data = tuple(dict.fromkeys(members[member] for member in part))
             about = EventDetails(system, data, self._me, members=tuple(part))
             self._record(RELEASED, about, cause or self._causes.of_placement(system))
 
@@ -157,31 +164,42 @@ class MoveTracker:
             self._suspected_at[member] = self._clock.seconds()
         self._causes.learn(change)
         self.handovers.learn(change)
-        before = change.claims_before
-        after = change.claims
-        if before is None:
-            before = self.last_claims.pop(member, None)
-        if after is None:
-            after = before
-            if before is not None:
-                self.last_claims[member] = before
+        before, after = self._known_claims(change)
         if before is None and after is not None and change.state.present:
             self._first_seen(change, after)
         if before is after and change.state.present is change.state_before.present:
             return
+        self._compare_claims(change, before, after)
+        if self._moves and not self._timers.pending(self._flush_soon):
+            self._flush_soon()
+
+    def _known_claims(self, change: Change) -> tuple[Claims | None, Claims | None]:
+        """Return a member's claims before and after a change; the last known replace unknown ones.
+
+        This also updates `last_claims`.
+        """
+        before = change.claims_before
+        after = change.claims
+        if before is None:
+            before = self.last_claims.pop(change.member, None)
+        if after is None:
+            after = before
+            if before is not None:
+                self.last_claims[change.member] = before
+        return before, after
+
+    def _compare_claims(self, change: Change, before: Claims | None, after: Claims | None) -> None:
+        """Handle each difference between a member's claims; an absent member claims nothing."""
         has = after if after is not None and change.state.present else NO_CLAIMS
         had = before if before is not None and change.state_before.present else NO_CLAIMS
         for system, old, new, changed in _transitions(had, has, self._losses):
-            known = self._losses[system]
-            for loss, data in _grouped(changed, list(map(known.get, changed))):
-                if new is Phase.HELD and not (
-                    old is Phase.RELEASING and _is_releasing(member, loss)
-                ):
-                    self._arrived(change, system, data, loss, known=before is not None)
+            losses = self._losses[system]
+            for loss, data in _grouped(changed, list(map(losses.get, changed))):
+                was_releasing = old is Phase.RELEASING and _is_releasing(change.member, loss)
+                if new is Phase.HELD and not was_releasing:
+                    self._arrived(change, system, data, loss, was_known=before is not None)
                 else:
                     self._phase_changed(change, system, data, loss, old, new)
-        if self._moves and not self._timers.pending(self._flush_soon):
-            self._flush_soon()
 
     def _first_seen(self, change: Change, claims: Claims) -> None:
         """Handle the requested releases that a member began before this node started."""
@@ -190,11 +208,11 @@ class MoveTracker:
         if change.record is None or change.record.status == Status.JOINING:
             return  # it is cleaning up after its previous run
         for system, phases in claims.items():
-            data = [one for one, phase in phases.items() if phase is Phase.RELEASING]
+            data = [datum for datum, phase in phases.items() if phase is Phase.RELEASING]
             cause = self._causes.of_loss(change, system) if data else None
             if cause and (cause.reason in REQUESTED or self.handovers.remembers(system, member)):
                 owners = zip(data, self._owners(system, data, member), strict=True)
-                data = [one for one, owner in owners if owner is None]
+                data = [datum for datum, owner in owners if owner is None]
                 self._lose(system, data, OwnerLoss(member, cause, began=now))
 
     def _phase_changed(
@@ -216,8 +234,8 @@ class MoveTracker:
             self._note(RELEASED, system, data, member, loss.owner, cause, None)
         elif old is Phase.HELD and new is Phase.RELEASING:
             if loss is None:
-                why = self._causes.of_loss(change, system)
-                self._lose(system, data, OwnerLoss(member, why, began=self._clock.seconds()))
+                loss_cause = self._causes.of_loss(change, system)
+                self._lose(system, data, OwnerLoss(member, loss_cause, began=self._clock.seconds()))
         elif old is Phase.HELD or (old is Phase.RELEASING and _is_releasing(member, loss)):
             self._lost(change, system, data, loss)
         elif old is Phase.TAKING and loss is not None and loss.cause is not None:
@@ -232,11 +250,11 @@ class MoveTracker:
         data: Sequence[str],
         loss: OwnerLoss | None,
         *,
-        known: bool,
+        was_known: bool,
     ) -> None:
         """Handle a member's acquisition of data points.
 
-        :param known: whether the member is known not to have held them before.
+        :param was_known: whether the member is known not to have held them before.
         """
         member = change.member
         now = self._clock.seconds()
@@ -252,10 +270,10 @@ class MoveTracker:
                 if owner is not None:
                     # The owner's failure or release is probably about to be reported. However, a
                     # member that returns from a partition may have held them all along.
-                    moves = change.state_before.present and known
-                    cause = None if moves else _split_brain(owner, member)
+                    is_move = change.state_before.present and was_known
+                    cause = None if is_move else _split_brain(owner, member)
                     self._lose(system, part, OwnerLoss(owner, cause, taken=(member, now)))
-                elif known:
+                elif was_known:
                     first = self._causes.of_first()
                     self._note(TAKEN, system, part, None, member, first, None)
 
@@ -268,17 +286,7 @@ class MoveTracker:
         cause = loss.cause if loss is not None and loss.owner == member else None
         if cause is None or not change.state.present:
             cause = self._causes.of_loss(change, system)
-        configured = self._points(system) if self._has_one_owner(system) else ()
-        former = self._former.systems.get(system)
-        if configured and former is not None and former.type not in ONE_OWNER:
-            # The release of a surplus replica leaves no gap, and no acquisition follows it.
-            owners = zip(data, self._owners(system, data, member), strict=True)
-            configured = {one for one, owner in owners if owner is None and one in configured}
-        if not all(map(configured.__contains__, data)):
-            gone = [datum for datum in data if datum not in configured]
-            data = [datum for datum in data if datum in configured]
-            self._forget(system, gone)
-            self._note(RELEASED, system, gone, member, None, cause, None)
+        data = self._end_final_releases(member, system, data, cause)
         if loss is not None and loss.taken is not None:
             self._forget(system, data)
             target, at = loss.taken
@@ -293,6 +301,26 @@ class MoveTracker:
             self._lose(system, data, OwnerLoss(member, cause, since, released=alone))
             self._timers.ensure(LATE, self._report_unserved)
             self._attribute_yielded(system, data)
+
+    def _end_final_releases(
+        self, member: str, system: str, data: Sequence[str], cause: Cause
+    ) -> Sequence[str]:
+        """Report the lost data points that no acquisition will follow, and return the others.
+
+        These are replicas, and data points that are no longer configured.
+        """
+        movable = self._points(system) if self._has_one_owner(system) else ()
+        former = self._former.systems.get(system)
+        if movable and former is not None and former.type not in ONE_OWNER:
+            # The system was replicated, and the release of a surplus replica leaves no gap.
+            owners = zip(data, self._owners(system, data, member), strict=True)
+            movable = {datum for datum, owner in owners if owner is None and datum in movable}
+        if all(map(movable.__contains__, data)):
+            return data
+        gone = [datum for datum in data if datum not in movable]
+        self._forget(system, gone)
+        self._note(RELEASED, system, gone, member, None, cause, None)
+        return [datum for datum in data if datum in movable]
 
     def _attribute_yielded(self, system: str, data: Sequence[str]) -> None:
         """Record that the peer still serves those of the lost data points that are yielded."""
@@ -312,9 +340,9 @@ class MoveTracker:
         self._losses[system].update(dict.fromkeys(data, loss))
 
     def _forget(self, system: str, data: Sequence[str]) -> None:
-        known = self._losses[system]
+        losses = self._losses[system]
         for datum in data:
-            known.pop(datum, None)
+            losses.pop(datum, None)
 
     def _since(self, change: Change) -> float | None:
         """Estimate when a member last held its data points; return None if it has restarted."""
@@ -338,25 +366,25 @@ class MoveTracker:
         if not self._has_one_owner(system):
             return [None] * len(data)
         roster = self._membership.roster
-        mine = (
+        own_claims = (
             (roster[self._me].claims or NO_CLAIMS).get(system, {}) if acquirer != self._me else {}
         )
-        found: list[str | None] = []
+        owners: list[str | None] = []
         for datum in data:
-            owner = self._me if mine.get(datum) is Phase.HELD else None
+            owner = self._me if own_claims.get(datum) is Phase.HELD else None
             for id, phase in self._holders(system, datum).items():
                 if id != acquirer and phase is Phase.HELD and roster.present(id):
                     owner = id
-            found.append(owner)
-        return found
+            owners.append(owner)
+        return owners
 
     def _has_one_owner(self, system: str) -> bool:
-        found = self._config.current.systems.get(system)
-        return found is not None and found.type in ONE_OWNER
+        configured = self._config.current.systems.get(system)
+        return configured is not None and configured.type in ONE_OWNER
 
     def _points(self, system: str) -> Container[str]:
-        found = self._config.current.systems.get(system)
-        return found.points if found is not None else ()
+        configured = self._config.current.systems.get(system)
+        return configured.points if configured is not None else ()
 
     def _report_unserved(self) -> None:
         """Report the data points that have had no owner for at least `LATE` seconds."""
@@ -372,8 +400,8 @@ class MoveTracker:
                     again = True
                     continue
                 self._lose(system, data, replace(loss, reported=True))
-                since = now - loss.since
-                self._note(UNSERVED, system, data, loss.owner, None, loss.cause, since)
+                duration = now - loss.since
+                self._note(UNSERVED, system, data, loss.owner, None, loss.cause, duration)
         self._flush()
         if again:
             self._timers.start(LATE, self._report_unserved)
@@ -388,6 +416,7 @@ class MoveTracker:
         cause: Cause | None,
         unserved: float | None,
     ) -> None:
+        """Add data points to the pending event with the same kind, source, target and cause."""
         if kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
@@ -418,8 +447,10 @@ class MoveTracker:
             if not coming.isdisjoint((claims or NO_CLAIMS).get(system, {}).values()):
                 return True
         causes = {cause for *_, cause in self._moves}
-        losses = (dict.fromkeys(known.values()) for known in self._losses.values())
-        return any(loss.cause in causes and not loss.released for some in losses for loss in some)
+        losses = (dict.fromkeys(by_datum.values()) for by_datum in self._losses.values())
+        return any(
+            loss.cause in causes and not loss.released for distinct in losses for loss in distinct
+        )
 
     def _flush(self) -> None:
         self._timers.cancel(self._flush_soon)
@@ -435,6 +466,7 @@ class MoveTracker:
             self._record(kind, about, cause)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
+        """Return the resources that data points name, with each group replaced by its members."""
         now = self._config.current.systems.get(name)
         before = self._former.systems.get(name)
         members: list[str] = []
@@ -472,8 +504,8 @@ def _grouped(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Seque
     if len(distinct) == 1:
         yield marks[0], data
         return
-    for one in distinct:
-        yield one, [datum for datum, mark in zip(data, marks, strict=True) if mark == one]
+    for shared in distinct:
+        yield shared, [datum for datum, mark in zip(data, marks, strict=True) if mark == shared]
 
 
 def _is_releasing(member: str, loss: OwnerLoss | None) -> bool:
@@ -481,5 +513,5 @@ def _is_releasing(member: str, loss: OwnerLoss | None) -> bool:
     return loss is not None and loss.since == math.inf and loss.owner == member
 
 
-def _split_brain(one: str, other: str) -> Cause:
-    return Cause("double", f"split brain between {one} and {other}")
+def _split_brain(first: str, second: str) -> Cause:
+    return Cause("double", f"split brain between {first} and {second}")

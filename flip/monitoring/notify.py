@@ -109,11 +109,11 @@ class Notifier(Service):
 
         :param listing: this node's systems.
         """
-        failed = [_failed_job(one) for one in journal.failures(RULES.alarm)]
+        failed = [_failed_job(failure) for failure in journal.failures(RULES.alarm)]
         for program, _, system in (job.item for job in failed):
             if system and system not in listing.members:
                 self._former[system] = program
-        used = {_command(one) for one in (*self._programs.values(), *self._former.values())}
+        used = {_command(hook) for hook in (*self._programs.values(), *self._former.values())}
         self._queue.resume([job for job in failed if job.topic in used], partial(_save, journal))
 
     def switch(self, programs: Mapping[str, Hook], listing: ResourceListing = NO_SYSTEMS) -> None:
@@ -131,9 +131,10 @@ class Notifier(Service):
         }
         self._programs = programs
         self._listing = listing
-        used = {_command(one) for one in (*programs.values(), *self._former.values())}
+        used = {_command(hook) for hook in (*programs.values(), *self._former.values())}
         for job in self._queue.running + self._queue.waiting:
-            job.silent = job.silent or job.topic not in used  # nothing would end its alarm
+            if job.topic not in used:
+                job.silent = True  # nothing would end its alarm
         self._queue.clear(topic for topic in self._queue.failed if topic not in used)
         if used and self._subscriber is None:
             self._subscriber = self._events().follow(self._enqueue)
@@ -142,9 +143,9 @@ class Notifier(Service):
             self._subscriber = None
 
     def retry(self, system: str | None = None) -> bool:
-        """End the alarms about failed events without repeating them; return if there were any."""
+        """End the alarms about failed events without repeating them; return whether any ended."""
         program = {**self._former, **self._programs}.get(system or "")
-        command = program and _command(program)
+        command = None if program is None else _command(program)
         failed = [
             topic
             for topic, job in self._queue.failed.items()
@@ -172,13 +173,16 @@ class Notifier(Service):
             self._subscriber.stop()
         jobs = self._queue.running + self._queue.waiting
         last = {
-            (job.topic, identity(one)): job for job in jobs for one in self._own(job.item.event)
+            (job.topic, identity(member)): job
+            for job in jobs
+            for member in self._own(job.item.event)
         }
         for job in last.values():
             job.final = True
         await self._queue.drain(limit)
         topics = dict.fromkeys(job.topic for job in jobs)
-        if count := len(self._queue.waiting) + sum(map(self._queue.take_dropped, topics)):
+        count = len(self._queue.waiting) + sum(map(self._queue.take_dropped, topics))
+        if count:
             _log.warn(
                 "notify: shutting down with {events} undelivered",
                 count=count,
@@ -239,9 +243,9 @@ class Notifier(Service):
         # If the result of such a call could raise or clear an alarm, that would cause another call.
         about_failure = event.about.code == AlarmCode.NOTIFY_FAILED
         self._queue.add(
-            Job(command, command, one.program.name, None, one, silent=about_failure)
-            for command, one in deliveries.items()
-            if not (about_failure and event.about.subject == one.program.name)
+            Job(command, command, delivery.program.name, None, delivery, silent=about_failure)
+            for command, delivery in deliveries.items()
+            if not (about_failure and event.about.subject == delivery.program.name)
         )
 
 
@@ -255,6 +259,7 @@ def _save(journal: Journal, failed: Iterable[_Job]) -> None:
 
 
 def _record(failed: _Job) -> ProgramFailure:
+    """Convert a failed job to the form in which the state database keeps it."""
     program, event, system = failed.item
     about = (event.about.system,) if event.about.system else ()
     programs = ((system, program.recorded),)
@@ -262,6 +267,7 @@ def _record(failed: _Job) -> ProgramFailure:
 
 
 def _failed_job(failure: ProgramFailure) -> _Job:
+    """Rebuild as much of a job from `_record` as its alarm needs."""
     name, kind, error, about, ((system, words),) = failure
     program = Hook.of_record(words)._replace(name=name)
     event = Event(0.0, kind, "", about=EventDetails(about[0] if about else None))

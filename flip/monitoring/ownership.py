@@ -22,7 +22,7 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
     """Return the ownership of the named data point, or of those of the named system or server."""
     config = node.config
     cluster_view = node.reconciler.cluster_view
-    own = node.reconciler.claims()
+    own_claims = node.reconciler.claims()
     points: list[OwnershipFields] = []
     more = 0
     for system, datum in _named(config, name):
@@ -33,8 +33,8 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
         }
         if (system.name, datum) in cluster_view.yielded and node.membership.has_quorum:
             claims |= dict.fromkeys(node.membership.roster.others, Phase.HELD)
-        if datum in own.get(system.name, {}):
-            claims[config.id] = own[system.name][datum]
+        if datum in own_claims.get(system.name, {}):
+            claims[config.id] = own_claims[system.name][datum]
         if name in config.servers and name not in claims:
             continue
         if len(points) == MOST:
@@ -52,8 +52,13 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
         )
     if len(points) == 1:
         _add_details(node, config.systems[points[0]["system"]], points[0])
-    known = name in config.servers or name in config.systems
-    return {"in_touch": node.membership.has_quorum, "points": points, "more": more, "known": known}
+    is_server_or_system = name in config.servers or name in config.systems
+    return {
+        "in_touch": node.membership.has_quorum,
+        "points": points,
+        "more": more,
+        "known": is_server_or_system,
+    }
 
 
 def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
@@ -80,12 +85,12 @@ def _add_details(node: NodeParts, system: System, point: OwnershipFields) -> Non
     datum = point["datum"]
     reconciler = node.reconciler.systems.get(system.name)
     holder = next((id for id, phase in point["servers"].items() if phase == "held"), None)
-    why = None
+    reason = None
     if reconciler is not None:
-        why = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
+        reason = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
     point["since"] = _arrival(node, system, datum, holder) if holder else None
     point["next"] = _next_owner(node, system, datum, holder)
-    point["why"] = why
+    point["why"] = reason
 
 
 def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> ArrivalFields | None:

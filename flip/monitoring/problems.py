@@ -13,7 +13,13 @@ from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.config.quorum import OPERATOR
 from flip.monitoring.check_status import checks_of, demotion, title
-from flip.monitoring.status_types import DataStatus, NodeStatus, TroubleFields, legacy_alarms
+from flip.monitoring.status_types import (
+    DataStatus,
+    NamedCheck,
+    NodeStatus,
+    TroubleFields,
+    legacy_alarms,
+)
 from flip.plurals import all_of, portion
 
 NAMED = 5  # data points or nodes that a message lists
@@ -48,7 +54,7 @@ ROOT_CAUSES = (
 
 
 class NodeProblem(NamedTuple):
-    """An entry of the `find_problems` field: an alarm with the field names used there.
+    """An entry of the status document's `troubles`: an alarm with the field names used there.
 
     :ivar text: the message.
     :ivar cure: the remedy; None if the condition clears without one.
@@ -95,7 +101,7 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
         *_risks(status),
         *map(Alarm.plain, _slowness(status)),
     )
-    found = [
+    problems = [
         NodeProblem(
             KINDS.get(alarm["code"], "alarm"),
             Severity[alarm["severity"].upper()],
@@ -108,7 +114,7 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
     ]
     # A node without gossip sees its peers as down, so that cause comes before its effects.
     causes = {*IGNORED_BY_PEERS, AlarmCode.ADDRESS_YIELDED}
-    return sorted(found, key=lambda problem: (-problem.severity, problem.code not in causes))
+    return sorted(problems, key=lambda problem: (-problem.severity, problem.code not in causes))
 
 
 def severity(found: Sequence[NodeProblem]) -> Severity:
@@ -166,7 +172,7 @@ def _readiness_problems(status: NodeStatus) -> Iterator[Alarm]:
     if _is_ignored(status):
         return
     if status["status"] in ("leaving", "left"):
-        awaited = "".join(f"; it waits for {one}" for one in status.get("awaited", ()))
+        awaited = "".join(f"; it waits for {step}" for step in status.get("awaited", ()))
         yield Alarm(AlarmCode.STOPPING, f"this node is shutting down{awaited}")
     elif _is_starting(status):
         text = "this node is starting and is waiting for its peers to respond"
@@ -226,26 +232,36 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
         return  # this node's view of the cluster is incomplete
     ahead = _ahead(status)
     for name, system in status.get("data", {}).items():
-        if system["unserved"] and status["in_touch"] and ahead:
-            doubt = f"any node serves {few(system['unserved'], NAMED)}"
-            yield _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
-        elif system["unserved"] and status["in_touch"] and _lacks_primary(status, name):
-            action = "No node can serve as primary; 'flip status' on each node has the reason"
-            yield _unserved(name, system, status)._replace(action=action)
-        elif system["unserved"] and status["in_touch"]:
-            yield _unserved(name, system, status)
-        elif system["unserved"]:
-            text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
-            yield Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
+        if system["unserved"]:
+            yield _explain_unserved(name, system, status, ahead)
         if system["twice"] and ahead:
             doubt = f"more than one node holds {few(system['twice'], NAMED)}"
             yield _unconfirmed(AlarmCode.SPLIT_BRAIN, name, doubt, ahead[0])
         elif system["twice"]:
             yield _split_brain(name, system["twice"], system.get("unreleased", {}))
         if incomplete := system.get("incomplete"):
-            data = list(dict.fromkeys(datum for some in incomplete.values() for datum in some))
+            data = list(
+                dict.fromkeys(datum for lacking in incomplete.values() for datum in lacking)
+            )
             text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
             yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+
+
+def _explain_unserved(name: str, system: DataStatus, status: NodeStatus, ahead: list[str]) -> Alarm:
+    """Return the alarm for unserved data points that fits how much this node can know.
+
+    :param ahead: the result of `_ahead`.
+    """
+    if not status["in_touch"]:
+        text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
+        return Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
+    if ahead:
+        doubt = f"any node serves {few(system['unserved'], NAMED)}"
+        return _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
+    if _lacks_primary(status, name):
+        action = "No node can serve as primary; 'flip status' on each node has the reason"
+        return _unserved(name, system, status)._replace(action=action)
+    return _unserved(name, system, status)
 
 
 def _lacks_primary(status: NodeStatus, system: str) -> bool:
@@ -266,10 +282,12 @@ def _ahead(status: NodeStatus) -> list[str]:
     """
     members = status["members"]
     revisions = {id: member.get("revision") or 0 for id, member in members.items()}
-    own = revisions.get(status["id"], 0)
+    own_revision = revisions.get(status["id"], 0)
     unreadable = {id for id, member in members.items() if not member.get("claims_known")}
     unreadable.difference_update(_absent(status))
-    return [id for id, revision in revisions.items() if revision > own and id in unreadable]
+    return [
+        id for id, revision in revisions.items() if revision > own_revision and id in unreadable
+    ]
 
 
 def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
@@ -283,7 +301,8 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     hindered = system.get("hindered", {})
     blocked = system.get("blocked", {})
     starting = system.get("starting", {})
-    held = {id: some for id, data in hindered.items() if (some := sorted({*data} & {*unserved}))}
+    affected = {id: sorted(set(data) & set(unserved)) for id, data in hindered.items()}
+    held = {id: data for id, data in affected.items() if data}
     spared = {datum for data in held.values() for datum in data}
     vacant = [datum for datum in unserved if datum not in spared]
     parts = [f"no node serves {few(vacant, NAMED)}"] if vacant else []
@@ -304,13 +323,19 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
         for id, data in starting.items()
     )
     alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
+    action = _unserved_remedy(blocked=list(blocked), hindered=list(held), starting=list(starting))
+    return alarm if action is None else alarm._replace(action=action)
+
+
+def _unserved_remedy(*, blocked: list[str], hindered: list[str], starting: list[str]) -> str | None:
+    """Return the remedy for the first known cause; each argument lists the affected nodes."""
     if blocked:
-        return alarm._replace(action=f"'flip status' on {min(blocked)} has that host's MAC address")
-    if starting and not held:
-        nodes = few(list(starting), NAMED)
-        return alarm._replace(action=f"See 'flip status' and the service's log on {nodes}")
-    action = f"Fix the route, sysctl or flag that 'flip status' names on {few(list(held), NAMED)}"
-    return alarm._replace(action=action) if held else alarm
+        return f"'flip status' on {min(blocked)} has that host's MAC address"
+    if hindered:
+        return f"Fix the route, sysctl or flag that 'flip status' names on {few(hindered, NAMED)}"
+    if starting:
+        return f"See 'flip status' and the service's log on {few(starting, NAMED)}"
+    return None
 
 
 def _split_brain(name: str, twice: list[str], unreleased: dict[str, list[str]]) -> Alarm:
@@ -342,12 +367,13 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     down = [id for id in missing if members[id]["state"] == "down"]
     left = [id for id in missing if members[id]["state"] == "left" and id != status["id"]]
     warning = _quorum_warning(len(members) - len(missing), status.get("needed", status["quorum"]))
+    # Older nodes report no risks; assume one if such a node is the last.
+    at_risk = status.get("risks", online_count(status) == 1)
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{warning}"
         remedy = f"Start flip on {few(down, NAMED)}"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=remedy)
-    # Older nodes report no risks.
-    elif left and (warning or status.get("risks", online_count(status) == 1)):
+    elif left and (warning or at_risk):
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{warning}"
         remedy = f"Start flip on {few(left, NAMED)}"
         yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=remedy)
@@ -355,10 +381,15 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
         text = f"configured but absent: {few(absent, NAMED)}"
         remedy = f"Start flip on {few(absent, NAMED)}, or update 'servers'"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(absent), action=remedy)
+    yield from _contact_problems(status, missing)
+
+
+def _contact_problems(status: NodeStatus, missing: list[str]) -> Iterator[Alarm]:
+    """Yield the problems about peers that are not down, but fail to answer probes or syncs."""
     for id, seconds in unreached(status).items():
         text = f"{id} has not responded to this node {_since(seconds)}"
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
-    for id, member in members.items():
+    for id, member in status["members"].items():
         if member["sync"]["error"] and id not in missing:
             text = f"{id}: state sync over TCP failed: {member['sync']['error']}"
             yield Alarm(AlarmCode.SYNC_FAILED, text, id)
@@ -367,20 +398,18 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
 def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems that prevent this node from serving its data points."""
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
-    explained |= {one["subject"] for one in _active(status) if one["code"] == AlarmCode.NO_WATCHDOG}
+    explained |= {
+        alarm["subject"] for alarm in _active(status) if alarm["code"] == AlarmCode.NO_WATCHDOG
+    }
     for name, system in status["systems"].items():
         alarmed = name in explained
         for check in checks_of(system):
             is_standby = check.get("role") and not check.get("silent")
             if check["fit"] is not False or is_standby:
                 continue
-            penalty = demotion(check)
-            cost = "" if penalty is None else f" (penalty {penalty})"
-            why = f": {check['reason']}" if check["reason"] else ""
-            text = f"{name}: the {title(check)} is failing on this node{cost}{why}"
-            subject = f"{name}/{check['name']}" if check["name"] else name
-            yield Alarm(AlarmCode.CHECK_FAILED, text, subject, name)
-            alarmed = alarmed or penalty is None
+            yield _check_failed(name, check)
+            if demotion(check) is None:
+                alarmed = True  # this check makes the node ineligible
         if status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
             text = f"{name}: this node is not eligible: {system['ineligible']}"
             yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name)
@@ -389,6 +418,15 @@ def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
             count = len(system["failed"])
             text = f"{name}: a hook failed on this node for {datum} ({count} failing): {reason}"
             yield Alarm(AlarmCode.HOOK_FAILED, text, name, name)
+
+
+def _check_failed(name: str, check: NamedCheck) -> Alarm:
+    penalty = demotion(check)
+    cost = "" if penalty is None else f" (penalty {penalty})"
+    detail = f": {check['reason']}" if check["reason"] else ""
+    text = f"{name}: the {title(check)} is failing on this node{cost}{detail}"
+    subject = f"{name}/{check['name']}" if check["name"] else name
+    return Alarm(AlarmCode.CHECK_FAILED, text, subject, name)
 
 
 def _active(status: NodeStatus) -> list[AlarmFields]:

@@ -1,4 +1,12 @@
-"""The producer of the status document, which ``flip status`` and the HTTP API return."""
+"""The producer of the status document, which ``flip status`` and the HTTP API return.
+
+`status` reads the components of a running node; `flip.monitoring.status_types` documents each
+field. The commands that wait for a handover use `server_view` and `availability` too, so they agree
+with the document.
+
+A member's *record* is the state that it gossips, and its *claims* are the data points that it is
+acquiring, holds or is releasing. Labels such as R12 refer to docs/internals/design.md.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +43,8 @@ from flip.wire.impairments import reported
 from flip.wire.messages import Record, RestartState, Status
 from flip.wire.roles import role_report
 
-EVENTS = 20
-UNIT_JOBS = {"alive": "starting", "down": "stopping"}
+EVENTS = 20  # recent events in the document
+UNIT_JOBS = {"alive": "starting", "down": "stopping"}  # what systemd does in place of each hook
 
 
 class Availability(NamedTuple):
@@ -56,7 +64,7 @@ def status(node: NodeParts) -> NodeStatus:
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
     assessment, absent = availability(node)
-    answer: NodeStatus = {
+    document: NodeStatus = {
         "id": config.id,
         "incarnation": record.incarnation,
         "boot": f"{record.boot:016x}",
@@ -83,7 +91,7 @@ def status(node: NodeParts) -> NodeStatus:
         "absent": absent,
         "data": assessment.data,
         "risks": [alarm.plain() for alarm in assessment.risks],
-        "systems": {name: _system(node, held) for name, held in reconciler.systems.items()},
+        "systems": {name: _system(node, system) for name, system in reconciler.systems.items()},
         "muted": address_status.muted(node),
         "voting": lease_status.voting(node),
         "guard": _guard(node),
@@ -96,8 +104,8 @@ def status(node: NodeParts) -> NodeStatus:
             for event in node.journal.events(EVENTS)
         ],
     }
-    answer["troubles"] = [problem.plain() for problem in find_problems(answer)]
-    return answer
+    document["troubles"] = [problem.plain() for problem in find_problems(document)]
+    return document
 
 
 def availability(node: NodeParts) -> Availability:
@@ -113,49 +121,66 @@ def availability(node: NodeParts) -> Availability:
     if revision is not None and revision.number == config.revision:
         absent = sorted(revision.wanted.keys() - hosts.keys())
         hosts |= dict.fromkeys(absent, ServerView("is absent"))
-        configured = layout(revision.file) if absent else configured
-    transitions = {name: node.moves.handovers.of(one) for name, one in config.systems.items()}
+        if absent:
+            configured = layout(revision.file)
+    transitions = {name: node.moves.handovers.of(system) for name, system in config.systems.items()}
     assessment = verdict(config, configured, hosts, transitions)
     is_removed = node.reconciler.cluster_view.newest.is_removed
-    for name, found in assessment.data.items():
-        found["unserved"] = [datum for datum in found["unserved"] if not is_removed(name, datum)]
+    for name, service in assessment.data.items():
+        service["unserved"] = [
+            datum for datum in service["unserved"] if not is_removed(name, datum)
+        ]
     return Availability(assessment, absent)
 
 
 def server_view(node: NodeParts, member: Member) -> ServerView:
     """Return what this node knows of a member, which may be itself."""
+    if member.id == node.config.id:
+        return _own_view(node, member)
+    state = node.membership.roster.state(member.id)
+    if not state.present:
+        return _absent_peer_view(node, member, state)
+    return _present_peer_view(node, member, state)
+
+
+def _own_view(node: NodeParts, member: Member) -> ServerView:
+    # The record lags until the reconciliation pass ends. A release counts only once it is
+    # published, because that is when it becomes known as a handover.
+    live = node.reconciler.claims()
+    published = node.membership.own.claims
+    claims = {
+        name: {**published.get(name, {}), **live.get(name, {})} for name in node.config.systems
+    }
+    return ServerView(_absence(member), member.record, claims, impairments=impairments(node))
+
+
+def _absent_peer_view(node: NodeParts, member: Member, state: State) -> ServerView:
+    """Describe a peer that is down or has left. It holds only what it proves on the link (R12)."""
+    absence = "is stopped" if state is State.LEFT else "is down"
+    yielded = address_status.yielded(node)
+    proven = {name: dict.fromkeys(data, Phase.HELD) for name, data in yielded.items()}
+    confirmed = member.id in node.membership.roster.confirmed
+    return ServerView(absence, claims=proven, confirmed=confirmed)
+
+
+def _present_peer_view(node: NodeParts, member: Member, state: State) -> ServerView:
     config = node.config
     membership = node.membership
     record = member.record
-    if member.id == config.id:
-        # The record lags until the reconciliation pass ends. A release counts only once it is
-        # published, because that is when it becomes known as a handover.
-        live = node.reconciler.claims()
-        published = membership.own.claims
-        own = {name: {**published.get(name, {}), **live.get(name, {})} for name in config.systems}
-        return ServerView(_absence(member), record, own, impairments=impairments(node))
-    state = membership.roster.state(member.id)
-    if not state.present:
-        absence = "is stopped" if state is State.LEFT else "is down"
-        yielded = address_status.yielded(node)
-        proven = {name: dict.fromkeys(data, Phase.HELD) for name, data in yielded.items()}
-        return ServerView(
-            absence, claims=proven, confirmed=member.id in membership.roster.confirmed
-        )
     claims = member.claims
     if claims is None:
         # They cannot be read until a sync, for example just after either node's configuration
         # has changed. A new run inherits nothing from the previous one.
-        new = record is None or record.status == Status.JOINING
-        claims = {} if new else node.moves.last_claims.get(member.id, {})
+        is_new_run = record is None or record.status == Status.JOINING
+        claims = {} if is_new_run else node.moves.last_claims.get(member.id, {})
     if membership.quorum_tracker.reachable.get(member.id) is False:
         # Without quorum, nothing is known about it. With quorum, it is alive if no node suspects it
         # any more, although this node has yet to probe it again.
-        known = claims if membership.has_quorum else {}
-        return ServerView("is unreachable", record, known, responds=state is State.ALIVE)
+        credible = claims if membership.has_quorum else {}
+        return ServerView("is unreachable", record, credible, responds=state is State.ALIVE)
     points = ((name, datum) for name, system in config.systems.items() for datum in system.data)
-    same = record is not None and record.config_digest == config.digest
-    impaired = reported(record, config.servers if same else (), points)
+    same_config = record is not None and record.config_digest == config.digest
+    impaired = reported(record, config.servers if same_config else (), points)
     return ServerView(_absence(member), record, claims, impairments=impaired)
 
 
@@ -225,7 +250,9 @@ def _witness(membership: Membership, now: float) -> WitnessStatus | None:
         return None
     return {
         "reached": witness.reached(),
-        "answered": {one: _ago(witness.last.get(one), now) for one in witness.addresses},
+        "answered": {
+            address: _ago(witness.last.get(address), now) for address in witness.addresses
+        },
         "trouble": witness.trouble,
     }
 
@@ -237,29 +264,29 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
     record = member.record
     quorum_tracker = membership.quorum_tracker
     sync = membership.sync
-    own = member.id == node.config.id
+    is_me = member.id == node.config.id
     host = f"[{server.ip}]" if ":" in server.ip else server.ip
     return {
         "state": membership.roster.state(member.id).value,
         "status": Status(record.status).name.lower() if record else None,
         "incarnation": member.incarnation,
         "votes": sorted(member.votes),
-        "reachable": True if own else quorum_tracker.reachable.get(member.id),
-        "unreached": None if own else _unreached(node, member.id, now),
-        "last_ack": 0.0 if own else _ago(quorum_tracker.last_direct_ack.get(member.id), now),
+        "reachable": True if is_me else quorum_tracker.reachable.get(member.id),
+        "unreached": None if is_me else _unreached(node, member.id, now),
+        "last_ack": 0.0 if is_me else _ago(quorum_tracker.last_direct_ack.get(member.id), now),
         "address": f"{host}:{server.port}",
         "sync": {
             "last": _ago(sync.last.get(member.id), now),
-            "error": (node.consensus and node.consensus.transfers.error(member.id))
-            or sync.errors.get(member.id),
+            "error": _sync_error(node, member.id),
         },
         "config": _compare(record, node.config.digest),
+        # A record has the active revision plus one, or 0 in a version without revisions.
         "revision": max(record.revision - 1, 0) if record else None,
-        "claims_known": own or member.claims is not None,
-        "paused": bool(node.reconciler.pauses) if own else reported(record).paused,
+        "claims_known": is_me or member.claims is not None,
+        "paused": bool(node.reconciler.pauses) if is_me else reported(record).paused,
         # The local record lags until the reconciliation pass ends, so use the live claims.
         "systems": _claims(
-            node.reconciler.claims() if own else member.claims,
+            node.reconciler.claims() if is_me else member.claims,
             server.systems,
             record,
             node.reconciler.roles.states.keys() & server.systems,
@@ -267,7 +294,14 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
     }
 
 
+def _sync_error(node: NodeParts, id: str) -> str | None:
+    """Return why the last transfer of a revision, or else the last state sync, failed."""
+    transfer_error = None if node.consensus is None else node.consensus.transfers.error(id)
+    return transfer_error or node.membership.sync.errors.get(id)
+
+
 def _unreached(node: NodeParts, id: str, now: float) -> float | None:
+    """Return the seconds since the last contact with a peer, or None unless it is unreachable."""
     quorum_tracker = node.membership.quorum_tracker
     if quorum_tracker.reachable.get(id) is not False:
         return None
@@ -290,7 +324,11 @@ def _claims(
     record: Record | None,
     roles: Container[str] = (),
 ) -> dict[str, Claimed]:
-    """Return a member's eligibility and claims for each system."""
+    """Return a member's eligibility and claims for each system.
+
+    :param listed: the systems that the configuration gives to the member.
+    :param roles: those of them that have a role check.
+    """
     claims = claims or {}
     return {
         name: {
@@ -311,10 +349,11 @@ def _held(phases: Mapping[str, Phase]) -> list[str]:
 
 
 def _relapses(reconciler: SystemReconciler) -> dict[str, str]:
+    """Describe the data points that a repair has failed to restore."""
     return {
-        datum: f"still missing after a repair: {one.relapse}"
-        for datum, one in reconciler.holdings.items()
-        if one.relapse is not None
+        datum: f"still missing after a repair: {holding.relapse}"
+        for datum, holding in reconciler.holdings.items()
+        if holding.relapse is not None
     }
 
 
@@ -324,7 +363,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     held = frozenset(_held(reconciler.claims()))
     record = node.membership.roster[node.config.id].record
     points = reconciler.system.data
-    worst = node.health.conditions.get(name)
+    worst_check = node.health.conditions.get(name)
     return {
         "type": reconciler.system.type,
         "groups": {
@@ -337,27 +376,27 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         "held": [datum for datum in points if datum in held],
         "failed": _relapses(reconciler) | reconciler.failures(),
         "waiting": {
-            datum: why
+            datum: reason
             for datum in points
-            if (why := why_waiting(node, reconciler, datum)) is not None
+            if (reason := why_waiting(node, reconciler, datum)) is not None
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
         "standing": refined(node.reconciler.eligibility.state_name(name), record, name),
         "penalty": node.reconciler.eligibility.penalty(name),
         "paused": node.reconciler.pauses.left(name),
-        "check": None if worst is None else _check(node, worst),
+        "check": None if worst_check is None else _check(node, worst_check),
         "checks": [
             {
                 **_check(node, results),
-                "name": one.name,
-                "kind": one.kind,
-                "penalty": one.penalty,
-                "timeout_penalty": one.timeout_penalty if results.timed_out else None,
-                "role": one.role,
+                "name": check.name,
+                "kind": check.kind,
+                "penalty": check.penalty,
+                "timeout_penalty": check.timeout_penalty if results.timed_out else None,
+                "role": check.role,
                 "silent": results.silent,
-                "changes_in": _time_until(node, results.changes_at(one)),
+                "changes_in": _time_until(node, results.changes_at(check)),
             }
-            for one, results in node.health.results(name)
+            for check, results in node.health.results(name)
         ],
         "grants": lease_status.claimed(node, name),
         "addresses": address_status.address_states(node, name),
@@ -368,14 +407,14 @@ def _time_until(node: NodeParts, due: float | None) -> float | None:
     return None if due is None else round(max(0.0, due - node.clock.seconds()), 3)
 
 
-def _check(node: NodeParts, found: CheckResults) -> Check:
+def _check(node: NodeParts, results: CheckResults) -> Check:
     """Return the state of a health check."""
     return {
-        "fit": found.fit,
-        "for": round(node.clock.seconds() - found.since, 3),
-        "successes": found.successes,
-        "failures": found.failures,
-        "reason": found.reason or None,
+        "fit": results.fit,
+        "for": round(node.clock.seconds() - results.since, 3),
+        "successes": results.successes,
+        "failures": results.failures,
+        "reason": results.reason or None,
     }
 
 
@@ -387,6 +426,15 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     held = holding.phase is Phase.HELD
     if wanted == held and holding.phase in (None, Phase.HELD):
         return lease_status.why_withheld(node, name, datum)
+    return (
+        _waits_for_hook(reconciler, holding)
+        or _waits_for_this_node(node, name, datum)
+        or _waits_for_peers(node, reconciler, datum, holding)
+    )
+
+
+def _waits_for_hook(reconciler: SystemReconciler, holding: Holding) -> str | None:
+    """Describe the hook or systemd job that is running or will be retried, if any."""
     if holding.running in UNIT_JOBS and reconciler.system.units:
         return f"systemd is {UNIT_JOBS[holding.running]} its units"
     if holding.running is not None:
@@ -395,6 +443,11 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
         if holding.phase is Phase.RELEASING:
             return "its down hook failed: no other node can acquire it until the hook succeeds"
         return "a hook failed and will be retried shortly"
+    return None
+
+
+def _waits_for_this_node(node: NodeParts, name: str, datum: str) -> str | None:
+    """Return why this node may not act on a data point yet, or None if it may."""
     if not node.reconciler.readiness.open:
         return "this node has no quorum or is not ready yet: it acquires and releases nothing"
     if node.reconciler.eligibility.is_silent(name):
@@ -403,6 +456,15 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
         return "waiting for the first health check result: nothing is acquired or released"
     if not node.reconciler.cluster_view.caretaking.may_acquire(name, datum):
         return "this node leaves it to others until all nodes run the same configuration"
+    return None
+
+
+def _waits_for_peers(
+    node: NodeParts, reconciler: SystemReconciler, datum: str, holding: Holding
+) -> str:
+    """Describe the rival, next owner or lease that is awaited; without one, the work is queued."""
+    name = reconciler.system.name
+    wanted = datum in reconciler.wanted
     claims = node.reconciler.cluster_view.claims(name, datum) if reconciler.single_owner else {}
     if wanted and claims:
         return "claimed by " + ", ".join(

@@ -36,8 +36,8 @@ class SystemdReporter:
         self._timers = Timers(clock)
         self._reporting = False  # from `start` until `stop`, if systemd expects reports
         self._started = False  # the startup is complete, or no longer awaited
-        self._delivered: dict[str, str] = {}
-        self._failing = False
+        self._delivered: dict[str, str] = {}  # the last state that systemd has received
+        self._failing = False  # the last report could not be sent
 
     def start(self, parts: NodeParts) -> None:
         """Begin reporting on a running node."""
@@ -71,7 +71,8 @@ class SystemdReporter:
         self._schedule(INTERVAL, self._report_stop, restarting)
         shutdown = self._parts.shutdown
         status = "Restarting" if restarting else "Stopping"
-        if awaited := shutdown.awaited if shutdown else []:
+        awaited = shutdown.awaited if shutdown else []
+        if awaited:
             status += f": waiting for {'; '.join(awaited)}"
         elif not restarting:
             status += ": handing over resources"
@@ -136,7 +137,7 @@ class StartupProgress:
 
     def __init__(self, parts: NodeParts) -> None:
         self._parts = parts
-        self._asking: set[str] = set()
+        self._asking: set[str] = set()  # the peers with a ping in flight
         self._record: Record | None = None  # this node's, which the peers must acknowledge
         self._record_since = math.inf
 
@@ -178,7 +179,8 @@ class StartupProgress:
         membership = self._parts.membership
         record = membership.roster[membership.roster.me].record
         if record != self._record:
-            self._record, self._record_since = record, self._parts.clock.seconds()
+            self._record = record
+            self._record_since = self._parts.clock.seconds()
         if membership.quorum_tracker.last_any_ack.get(peer, -math.inf) >= self._record_since:
             return True
         if peer not in self._asking:

@@ -34,27 +34,46 @@ def converted(value: Any, declared: Any) -> Any:
     :raises Nonconforming: msgspec must decide.
     """
     kind = type(value)
-    if kind is declared is str and is_text(value):
-        return value
-    if kind is declared is bool or (kind is declared is float and math.isfinite(value)):
+    if kind is declared and _is_ordinary_scalar(value):
         return value
     if kind is int and declared in (int, float) and abs(value) <= LARGEST:
         return declared(value)
     origin, inner = _parts(declared)
-    if origin in (Union, UnionType) and inner[1:] == (NoneType,):
+    is_optional = origin in (Union, UnionType) and inner[1:] == (NoneType,)
+    if is_optional:
         return None if value is None else converted(value, inner[0])
     if origin is NotRequired:
         return converted(value, inner[0])
     if origin is Literal and kind is str and value in inner:
         return value
-    if kind is origin is list:
-        return [converted(item, inner[0]) for item in value]
-    if kind is origin is dict:
-        return {converted(key, inner[0]): converted(item, inner[1]) for key, item in value.items()}
+    return _converted_container(value, declared)
+
+
+def _is_ordinary_scalar(value: Any) -> bool:
+    """Return whether a value is valid text, a finite float or a boolean."""
+    kind = type(value)
+    if kind is str:
+        return is_text(value)
+    if kind is float:
+        return math.isfinite(value)
+    return kind is bool
+
+
+def _converted_container(value: Any, declared: Any) -> Any:
+    """Convert a list, a dictionary or a `TypedDict`; any other value is `Nonconforming`."""
+    kind = type(value)
+    origin, inner = _parts(declared)
+    if kind is list and origin is list:
+        return [converted(element, inner[0]) for element in value]
+    if kind is dict and origin is dict:
+        key_type, entry_type = inner
+        return {
+            converted(key, key_type): converted(entry, entry_type) for key, entry in value.items()
+        }
     if kind is dict and is_typeddict(declared):
         fields = _fields(declared)
         if declared.__required_keys__ <= value.keys() <= fields.keys():
-            return {key: converted(item, fields[key]) for key, item in value.items()}
+            return {key: converted(entry, fields[key]) for key, entry in value.items()}
     raise Nonconforming
 
 

@@ -1,4 +1,8 @@
-"""Watches a node's systemd units for faults and strays, whether or not the node owns them."""
+"""Watches a node's systemd units for faults and strays, whether or not the node owns them.
+
+Every `PERIOD` seconds, a *survey* asks systemd which of the configured units are running, and which
+have a fault, such as a missing unit file or permission.
+"""
 
 from __future__ import annotations
 
@@ -85,15 +89,15 @@ class UnitWatch:
         self._suspects: set[str] = set()  # the strays of the last survey, before confirmation
         self._strays: dict[str, list[str]] = {}  # by system
         self._permissions_due = 0.0
-        self._unanswered = 0
+        self._unanswered = 0  # consecutive surveys that systemd has not answered
         self._busy = False
 
     def start(self) -> None:
         """Begin to survey. Until the first result, peers hand nothing over to this node."""
         self._systems = self._configured()
-        self._exclude(self._excluded.intersection(one.name for one in self._systems))
+        self._exclude(self._excluded.intersection(system.name for system in self._systems))
         if self._systems and self._survey is None:
-            names = (one.name for one in self._systems)
+            names = (system.name for system in self._systems)
             message = "the units are being checked"
             eligibility = self._reconciler.eligibility
             eligibility.add(ExclusionCause.UNCHECKED, names, SUBJECT, message=message)
@@ -121,7 +125,8 @@ class UnitWatch:
 
     def resume(self, memory: UnitsMemory) -> None:
         """Keep the previous run's findings until the first survey has ended."""
-        self._survey, self._excluded = Survey(memory.faults), frozenset(memory.excluded)
+        self._survey = Survey(memory.faults)
+        self._excluded = frozenset(memory.excluded)
         self._strays = memory.strays
         self._restarts.histories = memory.restarts
         self._suspects = {unit for units in memory.strays.values() for unit in units}
@@ -133,7 +138,7 @@ class UnitWatch:
             faults = self._survey.faults_of(system) if self._survey else []
             if faults:
                 effect = "is not eligible" if name in self._excluded else "could not restart it"
-                message = f"{name}: this node {effect}: {few([one.message for one in faults])}"
+                message = f"{name}: this node {effect}: {few([fault.message for fault in faults])}"
                 yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, name, faults[0].remedy)
             if strays := self._strays.get(name):
                 message = f"{name}: {few(strays)} runs on this host, which is not its owner"
@@ -145,14 +150,16 @@ class UnitWatch:
         """Yield the system and the data point of each stray."""
         for system in self._systems:
             strays = set(self._strays.get(system.name, ()))
-            for datum in system.data if strays else ():
-                if any(instance(one, datum) in strays for one in system.units):
+            if not strays:
+                continue
+            for datum in system.data:
+                if any(instance(unit, datum) in strays for unit in system.units):
                     yield system.name, datum
 
     def _configured(self) -> list[System]:
         config = self._config.current
         systems = (config.systems[name] for name in config.me.systems)
-        return [one for one in systems if one.units and self._surveyor is not None]
+        return [system for system in systems if system.units and self._surveyor is not None]
 
     def _run(self) -> None:
         if self._busy or self._timers.stopped or self._surveyor is None:
@@ -189,7 +196,9 @@ class UnitWatch:
             self._reconciler.eligibility.remove(ExclusionCause.UNCHECKED, subject=SUBJECT)
         self._survey = survey
         self._exclude(
-            frozenset(one.name for one in systems if excludes(survey, one, self._reconciler))
+            frozenset(
+                system.name for system in systems if excludes(survey, system, self._reconciler)
+            )
         )
         self._find_strays(survey)
         if survey.running is not None:
@@ -202,7 +211,7 @@ class UnitWatch:
         for name in sorted(before - names):
             eligibility.remove(ExclusionCause.UNITS, name)
         if added := [
-            one for one in sorted(names) if not eligibility.has(ExclusionCause.UNITS, one)
+            name for name in sorted(names) if not eligibility.has(ExclusionCause.UNITS, name)
         ]:
             eligibility.add(ExclusionCause.UNITS, added)
 
@@ -211,19 +220,20 @@ class UnitWatch:
 
         One is not enough, because a release may have ended since systemd answered.
         """
-        found: dict[str, list[str]] = {}
+        unclaimed: dict[str, list[str]] = {}
         # A unit that a change has given to a different data point still has its former claim.
         if survey.running and not self._reconciler.holds_outdated:
             for system in self._systems:
                 for datum in system.data:
-                    units = (instance(one, datum) for one in system.units)
-                    running = [one for one in units if one in survey.running]
+                    units = (instance(unit, datum) for unit in system.units)
+                    running = [unit for unit in units if unit in survey.running]
                     if running and not self._is_claimed_here(system.name, datum):
-                        found.setdefault(system.name, []).extend(running)
+                        unclaimed.setdefault(system.name, []).extend(running)
         self._strays = {
-            name: [one for one in units if one in self._suspects] for name, units in found.items()
+            name: [unit for unit in units if unit in self._suspects]
+            for name, units in unclaimed.items()
         }
-        self._suspects = {one for units in found.values() for one in units}
+        self._suspects = {unit for units in unclaimed.values() for unit in units}
 
     def _is_claimed_here(self, name: str, datum: str) -> bool:
         """Return whether this node, or a different one on this host, accounts for a data point."""

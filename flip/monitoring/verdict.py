@@ -104,25 +104,29 @@ def verdict(
     :param configured: the configuration as written, which also has servers that are not members.
     :param hosts: the servers of both.
     """
-    now = _Cluster(config, configured, hosts)
+    current = _Cluster(config, configured, hosts)
     data = {
-        name: _service(now, config.systems.get(name, system), transitions.get(name, Transitions()))
+        name: _service(
+            current, config.systems.get(name, system), transitions.get(name, Transitions())
+        )
         for name, system in {**configured.systems, **config.systems}.items()
     }
+    # A system with a single server is not meant to survive its loss.
     redundant = [
         system
         for name, system in config.systems.items()
-        if system.data and sum(name in one.systems for one in configured.servers.values()) > 1
+        if system.data and sum(name in server.systems for server in configured.servers.values()) > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
-    activating = any(one.activating for one in transitions.values())
+    activating = any(changes.activating for changes in transitions.values())
     # Owners first: a message about the loss of an idle host would be less helpful.
-    order = sorted(now.running, key=lambda id: not any(hosts[id].claims.values()))
-    for lost in order if redundant else ():
-        after = _Cluster(config, configured, hosts, lost, activating=activating)
-        for system in redundant:
-            if (risk := after.obstacle(system)) is not None:
-                risks.setdefault((risk.code, risk.subject), risk)
+    order = sorted(current.running, key=lambda id: not any(hosts[id].claims.values()))
+    if redundant:
+        for lost in order:
+            after = _Cluster(config, configured, hosts, lost, activating=activating)
+            for system in redundant:
+                if (risk := after.obstacle(system)) is not None:
+                    risks.setdefault((risk.code, risk.subject), risk)
     failures = [*_overdue_starts(hosts), *_peer_failures(config, hosts, transitions)]
     return Assessment(data, [*failures, *risks.values()])
 
@@ -142,39 +146,53 @@ def _peer_failures(
     for id, host in hosts.items():
         if id == config.id:
             continue  # it has more detailed alarms of its own
-        action = f"See 'flip status' on {id}"
-        if contested := sorted(datum for _, datum in host.impairments.defects.contested):
-            text = (
-                f"a different host also answers for an address of {few(contested, NAMED)} on {id}"
-            )
-            yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
-        if stray := sorted(datum for _, datum in host.impairments.defects.stray):
-            text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
-            yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
-        if stray := sorted(datum for _, datum in host.impairments.defects.stray_units):
-            text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
-            yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
-        if dead := sorted(datum for _, datum in host.impairments.defects.unanswered):
-            more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
-            text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
-            yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
-        if unreachable := host.impairments.defects.unreachable:
-            yield _unreachable(config, id, min(unreachable))
-        if host.impairments.paused:
-            text = f"{id} is paused, and does not react to a failure of its service"
-            yield Alarm(AlarmCode.PAUSED, text, id)
-        if host.impairments.failed_program:
-            text = f"a hook or notify script has failed on {id}"
-            yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
-        for name, changes in transitions.items():
-            claims = host.claims.get(name, {})
-            defects = host.impairments.defects
-            late = changes.overdue.union(
-                _of(config.systems[name], defects.failing & defects.leftover)
-            )
-            if stuck := sorted(one for one in late if claims.get(one) is Phase.RELEASING):
-                text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
-                yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
+        yield from _reported_failures(config, id, host.impairments)
+        yield from _stuck_releases(config, id, host, transitions)
+
+
+def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterator[Alarm]:
+    """Yield an alarm for each failure that a peer reports in its record."""
+    defects = reported.defects
+    action = f"See 'flip status' on {id}"
+    if contested := _sorted_data(defects.contested):
+        text = f"a different host also answers for an address of {few(contested, NAMED)} on {id}"
+        yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
+    if stray := _sorted_data(defects.stray):
+        text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
+        yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
+    if stray := _sorted_data(defects.stray_units):
+        text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
+        yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
+    if dead := _sorted_data(defects.unanswered):
+        more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
+        text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
+        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
+    if defects.unreachable:
+        yield _unreachable(config, id, min(defects.unreachable))
+    if reported.paused:
+        text = f"{id} is paused, and does not react to a failure of its service"
+        yield Alarm(AlarmCode.PAUSED, text, id)
+    if reported.failed_program:
+        text = f"a hook or notify script has failed on {id}"
+        yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
+
+
+def _sorted_data(points: Iterable[Point]) -> list[str]:
+    return sorted(datum for _, datum in points)
+
+
+def _stuck_releases(
+    config: Config, id: str, host: ServerView, transitions: Mapping[str, Transitions]
+) -> Iterator[Alarm]:
+    """Yield an alarm for each system in which a peer's release is late, or its cleanup fails."""
+    defects = host.impairments.defects
+    action = f"See 'flip status' on {id}"
+    for name, changes in transitions.items():
+        claims = host.claims.get(name, {})
+        late = changes.overdue.union(_of(config.systems[name], defects.failing & defects.leftover))
+        if stuck := sorted(datum for datum in late if claims.get(datum) is Phase.RELEASING):
+            text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
+            yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
 
 
 def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
@@ -196,6 +214,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
     """Return which data points of a system lack an owner or a replica, or have two owners."""
     transitions = _unless_failed(cluster, system, transitions)
     held = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
+    # A harmful host setting may keep a node's VIPs from answering, so they do not count as served.
     hindered = [
         id for id, host in cluster.hosts.items() if is_excluded_by_setting(host.record, system.name)
     ]
@@ -211,13 +230,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
     else:
         replicas = cluster.replicas(system)
         moving = set(gaps if transitions.reconfigured and replicas else ())
-        for id in replicas:
-            lacking = [one for one in system.data if one in anywhere and one not in served[id]]
-            if transitions.reconfigured or id in transitions.arriving:
-                lost = _of(system, cluster.hosts[id].impairments.defects.missing)
-                lacking = [one for one in lacking if one in lost]
-            if lacking:
-                incomplete[id] = lacking
+        incomplete = _incomplete(cluster, system, transitions, replicas, served)
     unserved = [datum for datum in gaps if datum not in moving]
     return {
         "points": len(system.data),
@@ -226,17 +239,56 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         "unreleased": unreleased,
         "moving": [datum for datum in gaps if datum in moving],
         "incomplete": incomplete,
-        "hindered": {id: [one for one in gaps if one in held[id]] for id in hindered if held[id]},
-        "blocked": {
-            id: blocked
-            for id, host in cluster.hosts.items()
-            if (blocked := sorted(_of(system, host.impairments.defects.blocked) - anywhere))
-        },
-        "starting": {
-            id: starting
-            for id, host in cluster.running.items()
-            if (starting := _starting(host, system, unserved))
-        },
+        "hindered": _hindered(hindered, held, gaps),
+        "blocked": _blocked(cluster, system, anywhere),
+        "starting": _starting_by_node(cluster, system, unserved),
+    }
+
+
+def _incomplete(
+    cluster: _Cluster,
+    system: System,
+    transitions: Transitions,
+    replicas: list[str],
+    served: Mapping[str, set[str]],
+) -> dict[str, list[str]]:
+    """Return, by replica, the data points that it lacks although a different node serves them."""
+    anywhere = set[str]().union(*served.values())
+    incomplete = {}
+    for id in replicas:
+        lacking = [datum for datum in system.data if datum in anywhere and datum not in served[id]]
+        if transitions.reconfigured or id in transitions.arriving:
+            # It is still acquiring them, so count only those that it has had and lost.
+            lost = _of(system, cluster.hosts[id].impairments.defects.missing)
+            lacking = [datum for datum in lacking if datum in lost]
+        if lacking:
+            incomplete[id] = lacking
+    return incomplete
+
+
+def _hindered(
+    nodes: list[str], held: Mapping[str, set[str]], gaps: list[str]
+) -> dict[str, list[str]]:
+    """Return the `gaps` that each of `nodes` holds; omit the nodes that hold nothing at all."""
+    return {id: [datum for datum in gaps if datum in held[id]] for id in nodes if held[id]}
+
+
+def _blocked(cluster: _Cluster, system: System, served: set[str]) -> dict[str, list[str]]:
+    """Return, by node, the unserved data points that an address conflict keeps from it."""
+    return {
+        id: blocked
+        for id, host in cluster.hosts.items()
+        if (blocked := sorted(_of(system, host.impairments.defects.blocked) - served))
+    }
+
+
+def _starting_by_node(
+    cluster: _Cluster, system: System, unserved: list[str]
+) -> dict[str, list[str]]:
+    return {
+        id: starting
+        for id, host in cluster.running.items()
+        if (starting := _starting(host, system, unserved))
     }
 
 
@@ -258,7 +310,8 @@ def _unless_failed(cluster: _Cluster, system: System, transitions: Transitions) 
     }
     if not failing:
         return transitions
-    ids, data = map(frozenset, zip(*failing, strict=True))
+    ids = {id for id, _ in failing}
+    data = {datum for _, datum in failing}
     return transitions._replace(
         moving={datum: owner for datum, owner in transitions.moving.items() if datum not in data},
         releasing={
@@ -280,6 +333,7 @@ def has_parts(system: System, datum: str) -> bool:
 
 
 def _of(system: System, points: Iterable[Point]) -> set[str]:
+    """Return the data points among `points` that belong to a system."""
     return {datum for name, datum in points if name == system.name}
 
 
@@ -290,42 +344,53 @@ def _twice(
 
     :returns: also, by node, those of them for which its pending `down` is the only evidence.
     """
-    holders: Counter[str] = Counter()
-    pending: dict[str, list[str]] = {}
-    for id, host in cluster.hosts.items():
-        # A starting node also runs `down` as a precaution, for resources that it never had.
-        real = _of(system, host.impairments.defects.leftover)
-        cleaning = id in transitions.starting
-        claims: Mapping[str, Phase] = host.claims.get(system.name, {})
-        if (
-            real
-            and host.record
-            and exclusion_cause(host.record, system.name) is ExclusionCause.PROGRAM
-        ):
-            claims = {**dict.fromkeys(real, Phase.RELEASING), **claims}  # it has given them up
-        for datum, phase in claims.items():
-            overdue = datum in real or (phase is Phase.RELEASING and not cleaning)
-            if phase is Phase.HELD:
-                holders[datum] += 1
-            elif overdue and not transitions.narrowed:
-                pending.setdefault(datum, []).append(id)
+    holders, pending = _claimed_copies(cluster, system, transitions)
     # The claims of an absent server are unknown, but its answers on the link are not. While all
     # servers are present, an answer can also come from a router that proxies ARP.
     absent = any(host.absence for host in cluster.hosts.values())
     for host in cluster.hosts.values():
         defects = host.impairments.defects
         holders.update(_of(system, defects.stray) - host.claims.get(system.name, {}).keys())
-        holders.update(_of(system, defects.contested) if absent else ())
+        if absent:
+            holders.update(_of(system, defects.contested))
     twice = [
-        one
-        for one in system.data
-        if holders[one] + len(pending.get(one, ())) > 1 and one not in transitions.overtaken
+        datum
+        for datum in system.data
+        if holders[datum] + len(pending.get(datum, ())) > 1 and datum not in transitions.overtaken
     ]
     unreleased: dict[str, list[str]] = {}
     for datum in twice:
-        for id in pending[datum] if holders[datum] <= 1 else ():
+        if holders[datum] > 1:
+            continue  # the split brain is certain
+        for id in pending[datum]:
             unreleased.setdefault(id, []).append(datum)
     return twice, unreleased
+
+
+def _claimed_copies(
+    cluster: _Cluster, system: System, transitions: Transitions
+) -> tuple[Counter[str], dict[str, list[str]]]:
+    """Return, by data point, the number of holders and the nodes that have yet to release it."""
+    holders: Counter[str] = Counter()
+    pending: dict[str, list[str]] = {}
+    for id, host in cluster.hosts.items():
+        # A starting node also runs `down` as a precaution, for resources that it never had.
+        leftover = _of(system, host.impairments.defects.leftover)
+        cleaning = id in transitions.starting
+        claims: Mapping[str, Phase] = host.claims.get(system.name, {})
+        if leftover and _exclusion(host, system) is ExclusionCause.PROGRAM:
+            claims = {**dict.fromkeys(leftover, Phase.RELEASING), **claims}  # it has given them up
+        for datum, phase in claims.items():
+            overdue = datum in leftover or (phase is Phase.RELEASING and not cleaning)
+            if phase is Phase.HELD:
+                holders[datum] += 1
+            elif overdue and not transitions.narrowed:
+                pending.setdefault(datum, []).append(id)
+    return holders, pending
+
+
+def _exclusion(host: ServerView, system: System) -> ExclusionCause | None:
+    return None if host.record is None else exclusion_cause(host.record, system.name)
 
 
 def _moving(
@@ -333,7 +398,9 @@ def _moving(
 ) -> set[str]:
     """Return the data points without an owner whose handover can be expected to complete."""
     planned = transitions.moving.keys() & gaps
-    for host in cluster.hosts.values() if planned else ():
+    if not planned:
+        return set()
+    for host in cluster.hosts.values():
         defects = host.impairments.defects
         planned -= _of(system, defects.missing | defects.blocked)  # it had arrived, or cannot
     if any(host.absence for host in cluster.hosts.values()):
@@ -350,7 +417,7 @@ def _moving(
 
 def _quorum_remedy(config: Config) -> str:
     """Return how to gain a spare vote; exclusive systems need a majority without a witness."""
-    if not any(one.exclusive for one in config.systems.values()):
+    if not any(system.exclusive for system in config.systems.values()):
         return ADD_VOTE
     if config.quorum > majority(len(config.servers)):
         return "Lower 'quorum' to a majority"
@@ -382,7 +449,7 @@ class _Cluster:
         self._config = config
         self._configured = configured
         self._lost = lost
-        self._cut: dict[str, set[str]] = {}
+        self._cut: dict[str, set[str]] = {}  # by node: the peers to which it has no direct link
         for id, host in self.running.items():
             for peer in host.impairments.indirect & self.running.keys():
                 self._cut.setdefault(id, set()).add(peer)
@@ -402,11 +469,13 @@ class _Cluster:
         return quorate and not (cut and can_vote_down(config, cut, witnessed=True))
 
     def _detects_loss(self) -> bool:
+        """Return whether the nodes that have quorum can vote the lost host down."""
         witnessed = any(not self.running[id].impairments.no_witness for id in self._quorate)
         voters = len(self._quorate)
         return self._lost is None or can_vote_down(self._config, voters, witnessed=witnessed)
 
     def _servers(self, system: System) -> dict[str, Record | None]:
+        """Return the records of the running servers that may serve a system."""
         listed = self._config.servers_of(system.name)
         able = (id for id in listed if id in self.running and not self._is_held_back(id, system))
         return {id: self.running[id].record for id in able}
@@ -430,7 +499,7 @@ class _Cluster:
     def served(self, id: str, system: System, releasing: Mapping[str, str]) -> set[str]:
         """Return the data points that a host serves. An address on a dead link does not answer."""
         host = self.hosts[id]
-        cause = host.record and exclusion_cause(host.record, system.name)
+        cause = _exclusion(host, system)
         if not host.responds or (cause is ExclusionCause.LINK and system.provider):
             return set()
         return {
@@ -481,9 +550,10 @@ class _Cluster:
                 return alarm
             return alarm._replace(action=_quorum_remedy(self._config))
         needed = majority(len(system.voters))
-        if system.exclusive and (left := self._fewest_voters(system, owners)) < needed:
+        if system.exclusive and (remaining := self._fewest_voters(system, owners)) < needed:
             text = (
-                f"{name}: if {self._lost} fails, {portion(left, len(system.voters), 'lease voter')}"
+                f"{name}: if {self._lost} fails,"
+                f" {portion(remaining, len(system.voters), 'lease voter')}"
                 f" would remain, {needed} required"
             )
             causes = self._voter_causes(system)
@@ -498,6 +568,7 @@ class _Cluster:
         return any(data <= self.served(id, system, {}) for id in chosen.servers)
 
     def _fewest_voters(self, system: System, owners: set[str]) -> int:
+        """Return how many working lease voters the worst connected of `owners` reaches."""
         running = self.running
         voters = {
             id for id in system.voters if id in running and not running[id].impairments.no_grants
@@ -505,6 +576,7 @@ class _Cluster:
         return min(len(voters.difference(self._cut.get(id, ()))) for id in owners)
 
     def _unable(self, system: System) -> Iterator[str]:
+        """Yield why each remaining server of a system cannot serve it."""
         for id, host in self.hosts.items():
             server = self._config.servers.get(id) or self._configured.servers.get(id)
             if id == self._lost or server is None or system.name not in server.systems:
@@ -515,8 +587,8 @@ class _Cluster:
                 yield f"{id} runs an outdated configuration"
             elif host.record is not None and system.name in host.record.ineligible:
                 cause = exclusion_cause(host.record, system.name)
-                why = cause.describe(system.started_parts)
-                yield f"{id} is not eligible" + (f" ({why})" if cause else "")
+                description = cause.describe(system.started_parts)
+                yield f"{id} is not eligible" + (f" ({description})" if cause else "")
 
     def _quorum_causes(self) -> Iterator[str]:
         yield from (f"{id} {host.absence}" for id, host in self.hosts.items() if host.absence)
@@ -545,5 +617,5 @@ def _is_sound_standby(record: Record | None, system: str) -> bool:
 
 
 def _because(text: str, causes: Iterator[str]) -> str:
-    found = list(causes)
-    return f"{text}: {few(found, NAMED)}" if found else text
+    listed = list(causes)
+    return f"{text}: {few(listed, NAMED)}" if listed else text
