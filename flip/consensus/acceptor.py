@@ -61,10 +61,10 @@ class Acceptor:
         state = self._acceptor_store.state
         number = question.number
         document = question.document
-        diverged = number == state.number and document != state.document
-        if document and (
-            number > state.number or (diverged and digest(document) > digest(state.document))
-        ):
+        diverged = bool(document) and number == state.number and document != state.document
+        is_later = number > state.number
+        wins_tie = diverged and digest(document) > digest(state.document)
+        if document and (is_later or wins_tie):
             self.adopt(number, document)
         return self._committed(question)
 
@@ -95,7 +95,9 @@ class Acceptor:
     def _committed(self, question: ConsensusRequest) -> ConsensusResponse:
         """Reply with the committed revision if the sender lacks it."""
         state = self._acceptor_store.state
-        behind = question.number < state.number + (not question.document)
+        # A request without a document asks for its number, so the sender has the one before.
+        senders_number = question.number if question.document else question.number - 1
+        behind = senders_number < state.number
         return self.reply(question, document=state.document if behind else b"")
 
     def reply(
@@ -130,11 +132,10 @@ class Acceptor:
             accepted=None,
             proposal=b"",
             base=self._revisions.base(state, document),
-            founders={id: one for id, one in state.founders.items() if one == state.disk},
+            founders={id: disk for id, disk in state.founders.items() if disk == state.disk},
         )
-        written.addErrback(
-            log_write_failure
-        )  # if the write fails, a restarted node fetches it again
+        # If the write fails, a restarted node fetches the revision again.
+        written.addErrback(log_write_failure)
         self._acceptor_store.keep(number, document)
         self._learnt(number, document)
 

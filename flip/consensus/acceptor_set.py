@@ -1,4 +1,10 @@
-"""The state of the acceptors: their presence, storage identity and active revision."""
+"""The state of the acceptors: their presence, storage identity and active revision.
+
+Every member is a Paxos acceptor, and its vote is tied to its *disk*: the identity of its state
+directory. A node that loses that directory has forgotten its promises, so it has no vote until a
+revision records its new disk. A gossiped record has the number of its node's active revision plus
+one, or 0 if that node's version has no revisions.
+"""
 
 from __future__ import annotations
 
@@ -63,14 +69,15 @@ class AcceptorSet:
 
     def diverged(self) -> list[str]:
         """Return the present peers that run this node's revision number with a different digest."""
-        own = self._roster[self.me].record
+        own_record = self._roster[self.me].record
+        if own_record is None:
+            return []
         return [
             id
             for id in filter(self._roster.present, self._roster.others)
-            if own is not None
-            and (record := self._roster[id].record) is not None
-            and record.revision == own.revision
-            and record.config_digest != own.config_digest
+            if (record := self._roster[id].record) is not None
+            and record.revision == own_record.revision
+            and record.config_digest != own_record.config_digest
         ]
 
     def coordinator(self, revision: Revision) -> str | None:
@@ -113,18 +120,20 @@ class AcceptorSet:
         revision = decode(document)
         members = revision.members
         needed = len(revision.members) // 2 + 1
-        left = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
-        if len(left) >= needed:
+        remaining = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
+        if len(remaining) >= needed:
             return Members(members, needed, document)
         disks = self.applicants() | {self.me: self.disk}
         running = {id: disks[id] for id in members if id in disks}
-        if not left:  # every vote is lost, so the members continue with their new storage
-            left = running
-        if not left:
+        if not remaining:  # every vote is lost, so the members continue with their new storage
+            remaining = running
+        if not remaining:
             return Members(members, needed, document)
         replaced = {id: disk for id, disk in running.items() if disk != members[id]}
-        staying = left | {id: disk for id, disk in replaced.items() if id in revision.wanted}
-        return Members(left, len(left), encode(forced_revision(revision, document, staying)))
+        staying = remaining | {id: disk for id, disk in replaced.items() if id in revision.wanted}
+        return Members(
+            remaining, len(remaining), encode(forced_revision(revision, document, staying))
+        )
 
     def restores_votes(self, base: Revision) -> bool:
         """Return whether the base of the next change has the new storage of any member."""
@@ -141,5 +150,5 @@ class AcceptorSet:
 
     def _is_lost(self, id: str, disk: str) -> bool:
         """Return whether a vote is lost: its node has new storage, or was confirmed down."""
-        known = self._acceptor_store.state.disk if id == self.me else self.disks.get(id, disk)
-        return known != disk or id in self._roster.confirmed
+        current = self._acceptor_store.state.disk if id == self.me else self.disks.get(id, disk)
+        return current != disk or id in self._roster.confirmed

@@ -28,7 +28,7 @@ from flip.process.preflight import access_remedy
 from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
 
-WHERE = ("ip", "port")
+WHERE = ("ip", "port")  # the settings that make up a server's address
 
 
 class ActiveConfig(NamedTuple):
@@ -90,15 +90,17 @@ def renumbered(
 
     Otherwise a renumbered node could not start, and renumbered nodes would never find each other.
     """
-    with_revision = settings["servers"]
+    committed_servers = settings["servers"]
     written = file.get("servers", {})
-    here = written.get(me, {}).get("ip")
-    there = with_revision[me]["ip"]
-    if "bind" in file or here in (None, there) or has_address(there) or not has_address(here):
+    file_ip = written.get(me, {}).get("ip")
+    committed_ip = committed_servers[me]["ip"]
+    if "bind" in file or file_ip in (None, committed_ip):
+        return settings
+    if has_address(committed_ip) or not has_address(file_ip):
         return settings
     servers = {
         id: {**server, **{name: written[id][name] for name in WHERE if name in written.get(id, {})}}
-        for id, server in with_revision.items()
+        for id, server in committed_servers.items()
     }
     return {**settings, "servers": servers}
 
@@ -144,7 +146,7 @@ def with_programs(host: HostAccess, loaded: ActiveConfig) -> ActiveConfig:
 
 def with_former_programs(loaded: ActiveConfig, before: ActiveConfig) -> ActiveConfig:
     """Keep a running node's hooks in place of missing ones, so that it can still release."""
-    hooks = {name: {**found} for name, found in loaded.hooks.items()}
+    hooks = {name: {**by_event} for name, by_event in loaded.hooks.items()}
     for name in loaded.missing.keys() & before.hooks.keys():
         for event, former in before.hooks[name].items():
             hook = hooks[name].get(event)
@@ -161,14 +163,14 @@ def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> V
             " member and 'flip join' here"
         )
         raise ConfigError(host.path, (Problem("id", message),))
-    own = configure(host, file, id).keys
-    keys = [*own, *revision.keys]
-    if own[0] in (*revision.keys, *revision.revoked):
+    file_keys = configure(host, file, id).keys
+    keys = [*file_keys, *revision.keys]
+    if file_keys[0] in (*revision.keys, *revision.revoked):
         keys = revision.keys
     servers = {**revision.wanted, **file["servers"]}
     return {name: value for name, value in local(file).items() if name != "witness"} | {
         "key": [*dict.fromkeys(keys)],
-        "servers": {id: {name: one[name] for name in WHERE} for id, one in servers.items()},
+        "servers": {id: {name: server[name] for name in WHERE} for id, server in servers.items()},
     }
 
 
@@ -202,9 +204,11 @@ def start(
         id = config.id
         state_dir = config.state_dir
     else:
-        id = located[0]
-        state_dir = located[1].state_dir
-    state = stored(path, former if former and must_move(former, state_dir) else state_dir, fresh)
+        id, paths = located
+        state_dir = paths.state_dir
+    if former and must_move(former, state_dir):
+        state_dir = former
+    state = stored(path, state_dir, fresh)
     return starting(host, document, id, state), state
 
 

@@ -86,7 +86,7 @@ class RevisionApplier:
         self._ask_each = ask_each
         self._applied = acceptor_store.state.document  # the revision with which the node started
         self._removed = self._locked_out = False
-        self._running = False
+        self._running = False  # `_follow` is running or waiting for the lock
         self._lock = DeferredLock()  # held while the active configuration changes
 
     def start(self) -> None:
@@ -132,6 +132,7 @@ class RevisionApplier:
         return await self._lock.run(lambda: Deferred.fromCoroutine(self._host.timely(wanted)))
 
     async def _follow(self) -> None:
+        """Apply the committed revision until it is the active one, or cannot be applied."""
         try:
             while (document := self._acceptor_store.state.document) != self._applied:
                 revision = decode(document)
@@ -144,22 +145,23 @@ class RevisionApplier:
                 try:
                     await self._host.follow(revision)
                 except FlipError as error:
-                    why = "; ".join(map(str.strip, str(error).splitlines()))
-                    message = f"cannot apply revision {revision.number} on this node: {why}"
+                    reason = "; ".join(map(str.strip, str(error).splitlines()))
+                    message = f"cannot apply revision {revision.number} on this node: {reason}"
                     self.raise_alarm(Alarm(AlarmCode.REVISION_UNUSABLE, message))
                     return
                 self._retire(removed=False)
-                self.alarm, self._applied, self._acceptor_set.active = (
-                    None,
-                    document,
-                    revision.number,
-                )
+                self.alarm = None
+                self._applied = document
+                self._acceptor_set.active = revision.number
                 self._membership.own.amend(revision=revision.number + 1)
         finally:
             self._running = False
 
     def _admit(self, revision: Revision) -> None:
-        addresses = {id: (one["ip"], int(one["port"])) for id, one in revision.wanted.items()}
+        """Tell the gossip layer which servers and revoked keys to recognize under a revision."""
+        addresses = {
+            id: (server["ip"], int(server["port"])) for id, server in revision.wanted.items()
+        }
         revoked = dict.fromkeys((*revision.revoked[:1], *revision.revoked[-RECOGNIZED:]))
         removed = {*revision.left, *revision.lost} - revision.members.keys()
         self._membership.refusals.removed = removed | revision.leaving.keys()
@@ -178,12 +180,14 @@ class RevisionApplier:
         members = revision.members
         question = ConsensusRequest(0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document)
         answers = await self._ask_each([*members], question)
-        informed = sum(one.in_force >= state.number for one in answers.values())
+        informed = sum(answer.in_force >= state.number for answer in answers.values())
         latest = decode(self._acceptor_store.state.document)
         return informed > len(members) // 2 and not latest.includes(self._acceptor_set.me)
 
     def _retire(self, *, removed: bool) -> None:
-        self._removed, retired = removed, removed or self._locked_out
+        """Release everything while this node is removed or locked out; otherwise resume."""
+        self._removed = removed
+        retired = removed or self._locked_out
         if retired != self.retired:
             self.retired = retired
             self._host.retire(retired=retired)

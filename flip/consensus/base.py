@@ -1,4 +1,9 @@
-"""The base of a reload: the cluster-wide settings of the file as this node last accepted it."""
+"""The base of a reload: the cluster-wide settings of the file as this node last accepted it.
+
+A reload commits only the differences between the file and its base. This module decides which base
+stays valid when a revision arrives, and detects revisions that have *diverged*: neither descends
+from the other, as after a forced reconfiguration on one side of a partition.
+"""
 
 from __future__ import annotations
 
@@ -50,13 +55,13 @@ def reflected(state: AcceptorState, file: Values) -> int:
     if not state.number or base is None or "cluster" not in base:
         return state.number
     withdrawn = decode(state.document).withdrawn
-    return max(state.base_revision, 0, *(withdrawn.get(one, 0) for one in given_up(base, file)))
+    return max(state.base_revision, 0, *(withdrawn.get(value, 0) for value in given_up(base, file)))
 
 
 def withdrawn_since_base(state: AcceptorState) -> dict[str, int]:
     """Return the values that the cluster has given up since the base; see `Revision.withdrawn`."""
     withdrawn = decode(state.document).withdrawn if state.number else {}
-    return {one: number for one, number in withdrawn.items() if number > state.base_revision}
+    return {value: number for value, number in withdrawn.items() if number > state.base_revision}
 
 
 def carried_over(state: AcceptorState, document: bytes) -> bytes:
@@ -86,4 +91,7 @@ def carried_over(state: AcceptorState, document: bytes) -> bytes:
 def legacy_base(state: AcceptorState, file: Values) -> Values | None:
     """Return the base of which an earlier flip version stored only a digest, if it is found."""
     stored = (decode(document).file for document in (state.document, state.former) if document)
-    return next((one for one in (file, *stored) if file_digest(one) == state.own_file), None)
+    return next(
+        (candidate for candidate in (file, *stored) if file_digest(candidate) == state.own_file),
+        None,
+    )

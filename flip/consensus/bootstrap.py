@@ -1,9 +1,11 @@
 """The first revision: the configuration that the nodes already run.
 
-The founders of a cluster: the nodes that have all run the same file together.
+The *founders* of a cluster are the nodes that have all run the same file together. A majority of
+them may commit the first revision; without founders, it takes every node. Otherwise two halves, or
+nodes that have lost their state, could start a second history.
 
-A majority of them may commit the first revision. Until a change needs that revision, the record of
-the founders is all that a node stores: older releases ignore it, and nothing that runs changes.
+Until a change needs that revision, the record of the founders is all that a node stores: older
+releases ignore it, and nothing that runs changes.
 """
 
 from __future__ import annotations
@@ -31,8 +33,8 @@ from flip.membership.roster import Roster
 from flip.membership.service import Membership
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, Record, RequestType
 
-PING_CHECKS, PING_PAUSE = 20, 0.05  # the wait for an ack, in steps of so many seconds
-
+PING_CHECKS = 20  # times that `diagnose` looks for an ack
+PING_PAUSE = 0.05  # seconds between them
 
 RETRY = 4  # ticks after which a peer that was silent or ran a different file is asked again
 
@@ -74,8 +76,9 @@ class Founders:
     def disks(self) -> Mapping[str, str]:
         """The storage identity of each founder; empty unless they are the present servers."""
         state = self._acceptor_store.state
-        same = not state.number and state.founders.keys() == {one.id for one in self._roster}
-        return state.founders if same else {}
+        if state.number or state.founders.keys() != {member.id for member in self._roster}:
+            return {}
+        return state.founders
 
     @property
     def has_outdated(self) -> bool:
@@ -107,8 +110,8 @@ class Founders:
         if id == self._roster.me or id not in self._roster or not self._roster.present(id):
             return False
         record = self._roster[id].record
-        seen = self._sightings.get(id)
-        return record is not None and (seen is None or seen.run != _run(record))
+        sighting = self._sightings.get(id)
+        return record is not None and (sighting is None or sighting.run != _run(record))
 
     def _survey(self) -> None:
         self._asking = True
@@ -138,31 +141,38 @@ class Founders:
 
     def _deviates(self, record: Record, answer: ConsensusResponse) -> bool:
         """Return whether a peer was given a different file, and did not merely lose its state."""
-        own = self._own()
-        mine = self._roster[self._roster.me].record
-        if answer.in_force or ({own.running, own.pending} - {""}) & {
-            answer.running,
-            answer.pending,
-        }:
+        own_answer = self._own()
+        own_files = {own_answer.running, own_answer.pending} - {""}
+        shares_file = answer.running in own_files or answer.pending in own_files
+        if answer.in_force or shares_file:
             return False
-        outranks = mine is not None and record.config_version > mine.config_version
+        own_record = self._roster[self._roster.me].record
+        outranks = own_record is not None and record.config_version > own_record.config_version
         return outranks or self._acceptor_store.state.founders.get(record.member) == answer.disk
 
     def _conclude(self) -> None:
         """Record the founders if all servers are present and run this node's file."""
-        self._sightings = {id: one for id, one in self._sightings.items() if id in self._roster}
-        own = self._own()
-        disks = {self._roster.me: own.disk}
+        self._sightings = {
+            id: sighting for id, sighting in self._sightings.items() if id in self._roster
+        }
+        own_answer = self._own()
+        disks = {self._roster.me: own_answer.disk}
         for id in self._roster.others:
             answer = self._sightings[id].answer if id in self._sightings else None
-            if answer is None or answer.running != own.running or not self._roster.present(id):
+            if (
+                answer is None
+                or answer.running != own_answer.running
+                or not self._roster.present(id)
+            ):
                 return
             disks[id] = answer.disk
-        self._store(founders=disks, founded=own.running, precedence=0)
+        self._store(founders=disks, founded=own_answer.running, precedence=0)
 
     def _store(self, **fields: object) -> None:
         state = self._acceptor_store.state
-        if not state.number and any(getattr(state, name) != one for name, one in fields.items()):
+        if not state.number and any(
+            getattr(state, name) != value for name, value in fields.items()
+        ):
             self._acceptor_store.write(**fields).addErrback(log_write_failure)
 
 
@@ -188,10 +198,7 @@ async def first_revision(
     :raises NoMajority: the same, but the absent founders could commit one without this node.
     """
     roster = membership.roster
-    records = (one.record for one in roster if roster.present(one.id))
-    old = [record.member for record in records if record is not None and record.revision == 0]
-    if old:
-        raise NoFirstRevision(f"{', '.join(old)}: flip version too old; upgrade it first")
+    _require_revisions(roster)
     servers = [member.id for member in roster]
     answers = await paxos.poll(filter(roster.present, servers))
     if paxos.committed:
@@ -214,10 +221,22 @@ async def first_revision(
     answers = await paxos.ask_each(asked, question)
     if paxos.committed:
         return None
-    complaints = [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]
+    _require_no_complaints(answers)
+    return revision
+
+
+def _require_revisions(roster: Roster) -> None:
+    """Raise `NoFirstRevision` if a present member runs a version without revisions."""
+    records = (member.record for member in roster if roster.present(member.id))
+    old = [record.member for record in records if record is not None and record.revision == 0]
+    if old:
+        raise NoFirstRevision(f"{', '.join(old)}: flip version too old; upgrade it first")
+
+
+def _require_no_complaints(answers: Mapping[str, ConsensusResponse]) -> None:
+    complaints = [f"{id}: {text}" for id, answer in answers.items() for text in answer.complaints]
     if complaints:
         raise NoFirstRevision("; ".join(complaints))
-    return revision
 
 
 def first_acceptors(
@@ -240,10 +259,16 @@ async def _require_all(
     *,
     founded: bool,
 ) -> None:
+    """Raise an error unless every server has answered, or is excused as confirmed down.
+
+    :param founded: the cluster has founders, so a majority of them would have been enough.
+    """
     roster = membership.roster
     exclusive = any(system.exclusive for system in layout(file).systems.values())
     excused = frozenset() if exclusive else roster.confirmed
-    missing = [one.id for one in roster if one.id not in answered and one.id not in excused]
+    missing = [
+        member.id for member in roster if member.id not in answered and member.id not in excused
+    ]
     if not missing:
         return
     blocked = {} if clock is None else await diagnose(membership, clock, missing)
@@ -256,7 +281,8 @@ async def _require_all(
             " confirm-down' is enough"
         )
     rivals = founded and len({*roster.others} - roster.confirmed) >= majority(len(roster))
-    raise (NoMajority if rivals else NoFirstRevision)("; ".join(reasons))
+    error = NoMajority if rivals else NoFirstRevision
+    raise error("; ".join(reasons))
 
 
 async def diagnose(

@@ -53,37 +53,47 @@ class RevisionCatchUp:
         self._ticks = 0
         self._alone = 0  # consecutive ticks without a revision and without a peer
         self._due: dict[str, int] = {}  # the tick from which a silent server is asked again
-        self._rejections = 0
-        self._revoked_by: str | None = None
+        self._rejections = 0  # connections that peers have closed while this node is alone
+        self._revoked_by: str | None = None  # the peer that says that this node's key is revoked
 
     def tick(self, revision: Revision | None) -> None:
         """Contact the nodes that are due in this tick."""
         self._ticks += 1
-        roster = self._membership.roster
-        me = self._acceptor_set.me
         if self._rejections and self._has_peers():
             self._rejections = 0
         if self._revoked_by is not None:
             self._exchange([self._revoked_by])
         elif revision is None:
-            # This node may be new to a cluster that has a revision. Back off, because many nodes
-            # that start at once would otherwise keep each other from becoming ready.
-            self._alone = 0 if self._has_peers() else self._alone + 1
-            if not self._alone:
-                self._ask_silent_servers()
-            elif self._alone.bit_count() == 1 or self._alone % RETRY_TICKS == RETRY_TICKS - 1:
-                self._exchange(roster.others)
-        elif (
-            self._membership.has_quorum
-            and revision.members.get(me) == self._acceptor_store.state.disk
-        ):
-            known = [*revision.wanted, *revision.leaving]
-            self._exchange([*self._acceptor_set.behind(known), *self._acceptor_set.diverged()])
-            # A node outside the membership may have continued as a cluster of its own.
-            outside = [*revision.wanted, *(revision.lost if self._ticks % RETRY_TICKS == 1 else ())]
-            self._exchange([id for id in outside if id not in roster])
+            self._look_for_revision()
+        elif self._membership.has_quorum and self._has_vote(revision):
+            self._offer(revision)
         else:
-            self._exchange(roster.others)
+            self._exchange(self._membership.roster.others)
+
+    def _has_vote(self, revision: Revision) -> bool:
+        return revision.members.get(self._acceptor_set.me) == self._acceptor_store.state.disk
+
+    def _look_for_revision(self) -> None:
+        """Ask for a revision, because this node may be new to a cluster that has one."""
+        if self._has_peers():
+            self._alone = 0
+            self._ask_silent_servers()
+            return
+        # Back off, or many nodes that start at once would keep each other from becoming ready.
+        self._alone += 1
+        is_power_of_two = self._alone.bit_count() == 1
+        if is_power_of_two or self._alone % RETRY_TICKS == RETRY_TICKS - 1:
+            self._exchange(self._membership.roster.others)
+
+    def _offer(self, revision: Revision) -> None:
+        """Contact one member that lacks the revision, and one server that is not a member."""
+        servers = [*revision.wanted, *revision.leaving]
+        self._exchange([*self._acceptor_set.behind(servers), *self._acceptor_set.diverged()])
+        # A node outside the membership may have continued as a cluster of its own.
+        outside = [*revision.wanted]
+        if self._ticks % RETRY_TICKS == 1:
+            outside.extend(revision.lost)
+        self._exchange([id for id in outside if id not in self._membership.roster])
 
     def _ask_silent_servers(self) -> None:
         """Request a revision from the servers whose records have not arrived, in turn.
@@ -144,6 +154,7 @@ class RevisionCatchUp:
                 self._membership.refusals.suspect(peer)
 
     def _resume(self, peer: str) -> None:
+        """End the lockout if the peer that has reported a revoked key no longer does."""
         if peer == self._revoked_by:
             self._revoked_by = None
             self._applier.lock_out(locked_out=False)

@@ -66,7 +66,9 @@ class RevisionHistory:
         Earlier versions did not record revoked keys, and drop the record when they commit.
         """
         return self._in_thread(
-            lambda: [key for _, one in self._read() for key in (*one.revoked, *one.keys)]
+            lambda: [
+                key for _, revision in self._read() for key in (*revision.revoked, *revision.keys)
+            ]
         )
 
     def data_lists(self, number: int) -> Deferred[dict[bytes, tuple[str, ...]]]:
@@ -78,7 +80,7 @@ class RevisionHistory:
             file = verified(self._document(number)).file
         except (OSError, ValueError):
             return {}
-        return {data_digest(one.data): one.data for one in layout(file).systems.values()}
+        return {data_digest(system.data): system.data for system in layout(file).systems.values()}
 
     def _write(self, number: int, document: bytes) -> None:
         make_directory(self._directory)
@@ -91,9 +93,9 @@ class RevisionHistory:
             fresh.unlink(missing_ok=True)  # free the space, because the disk may be full
             raise
         room = ROOM
-        for place, earlier in enumerate(reversed(self._numbers())):
+        for age, earlier in enumerate(reversed(self._numbers())):
             room -= self._path(earlier).stat().st_size
-            if place and (place >= MOST or room < 0):
+            if age > 0 and (age >= MOST or room < 0):  # the newest is always kept
                 self._path(earlier).unlink()
 
     def _path(self, number: int) -> Path:
@@ -116,22 +118,22 @@ class RevisionHistory:
                 yield self._stored_at(number), verified(self._document(number))
 
     def _summaries(self) -> list[dict[str, Any]]:
-        found = [*self._read()]
+        stored = [*self._read()]
         summaries = [["oldest revision stored on this node"]]
-        summaries += [_changes(before, now) for (_, before), (_, now) in pairwise(found)]
+        summaries += [_changes(before, now) for (_, before), (_, now) in pairwise(stored)]
         return [
             {"number": revision.number, "time": time, "changes": changes}
-            for (time, revision), changes in zip(found, summaries, strict=False)
+            for (time, revision), changes in zip(stored, summaries, strict=False)
         ]
 
     def _file(self, number: object) -> dict[str, Any]:
-        known = []
+        numbers = []
         for _, revision in self._read():
-            known.append(revision.number)
+            numbers.append(revision.number)
             if revision.number == number:
                 return {"file": revision.file}
         raise NoSuchRevision(
-            f"Requested: {number}; stored here: {few(known) or 'none'}. Try a different node."
+            f"Requested: {number}; stored here: {few(numbers) or 'none'}. Try a different node."
         )
 
 
@@ -140,11 +142,14 @@ def _changes(before: Revision, now: Revision) -> list[str]:
     joined = [id for id, disk in now.members.items() if before.members.get(id) != disk]
     left = [id for id in before.members if id not in now.members]
     given_shares = [id for id in before.newcomers if id in now.members and id not in now.newcomers]
-    return [
+    changes = [
         *differences(before.file, now.file),
         *(f"{id} joined" for id in joined),
         *(f"{id} left" for id in left),
         *(f"{id} received its share of the data points" for id in given_shares),
-        *(["traffic is encrypted with the new key"] if now.sealing and not before.sealing else []),
-        *(["the previous key was revoked"] if before.old_key and not now.old_key else []),
     ]
+    if now.sealing and not before.sealing:
+        changes.append("traffic is encrypted with the new key")
+    if before.old_key and not now.old_key:
+        changes.append("the previous key was revoked")
+    return changes

@@ -144,10 +144,13 @@ class LocalHost:
             links = listed().links
         except AddressError:
             return None
-        return {
-            name: f"is a {link.port} port" if link.port else None if link.up else "is down"
-            for name, link in links.items()
-        }
+        problems: dict[str, str | None] = {}
+        for name, link in links.items():
+            if link.port:
+                problems[name] = f"is a {link.port} port"
+            else:
+                problems[name] = None if link.up else "is down"
+        return problems
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
         from flip.kernel.blocking import listed, outgoing

@@ -1,6 +1,8 @@
 """Keeps settings out of a cluster while one of its members does not support them.
 
-Such a member could never activate the configuration, so no option overrides the refusal.
+Such a member could never activate the configuration, so no option overrides the refusal. A
+`Generation` stands for the releases that support the same settings; a peer's feature bits show
+which one it runs.
 """
 
 from __future__ import annotations
@@ -25,26 +27,28 @@ def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Gene
     :param answers: the peers' own responses, which an older node has not truncated as it does the
         records that it relays.
     """
-    found = {}
+    by_peer = {}
     for id in roster.others:
         member = roster[id]
         answer = answers.get(id)
         features = member.features | (answer.features if answer else 0)
         if features & SERVICES:
-            found[id] = Generation.ROLE_ANSWERS if features & ROLE_ANSWERS else Generation.SERVICES
+            by_peer[id] = (
+                Generation.ROLE_ANSWERS if features & ROLE_ANSWERS else Generation.SERVICES
+            )
         elif answer and answer.running:
-            found[id] = Generation.RESTARTS
+            by_peer[id] = Generation.RESTARTS
         elif member.record is not None:
             restarts = member.record.restart != RestartState.UNSUPPORTED
-            found[id] = Generation.RESTARTS if restarts else Generation.FIRST
-    return found
+            by_peer[id] = Generation.RESTARTS if restarts else Generation.FIRST
+    return by_peer
 
 
 def older_members(
     roster: Roster, than: Generation = Generation.RESTARTS, answers: Answers = NO_ANSWERS
 ) -> list[str]:
     """Return the peers that last ran a release before a generation."""
-    return [id for id, one in generations(roster, answers).items() if one < than]
+    return [id for id, generation in generations(roster, answers).items() if generation < than]
 
 
 def refusals(
@@ -60,21 +64,23 @@ def refusals(
 
     :param current: the peers that are known to support every setting.
     """
-    for one in introduced(before, after) if older_members(roster, max(Generation), answers) else ():
-        older = [id for id in older_members(roster, one.since, answers) if id not in current]
+    if not older_members(roster, max(Generation), answers):
+        return
+    for addition in introduced(before, after):
+        older = [id for id in older_members(roster, addition.since, answers) if id not in current]
         running = [id for id in older if roster.present(id)]
         absent = [id for id in older if id not in running and id in after.get("servers", ())]
         if running:
             yield ValidationIssue(
-                one.path,
-                f"the flip version on {few(running)} does not support {one.what}; upgrade flip"
+                addition.path,
+                f"the flip version on {few(running)} does not support {addition.what}; upgrade flip"
                 " there first",
             )
         if absent:
             yield ValidationIssue(
-                one.path,
-                f"the flip version last seen on {few(absent)} does not support {one.what}; upgrade"
-                " and start flip there first, or remove the server",
+                addition.path,
+                f"the flip version last seen on {few(absent)} does not support {addition.what};"
+                " upgrade and start flip there first, or remove the server",
             )
 
 
@@ -83,15 +89,19 @@ def unseen(
 ) -> list[str]:
     """Return the peers of unknown version, if a change has settings that they may not support."""
     known = generations(roster, answers)
-    found = [id for id in roster.others if id not in known and id in after.get("servers", ())]
-    return found if found and introduced(before, after) else []
+    unknown = [id for id in roster.others if id not in known and id in after.get("servers", ())]
+    return unknown if unknown and introduced(before, after) else []
 
 
 def outdated(roster: Roster, settings: Values) -> Iterator[tuple[str, str]]:
     """Yield each running peer that does not support the active settings, with a message."""
-    older = ((id, one) for id, one in generations(roster).items() if one < max(Generation))
-    running = {id: one for id, one in older if roster.present(id)}
+    older = (
+        (id, generation)
+        for id, generation in generations(roster).items()
+        if generation < max(Generation)
+    )
+    running = {id: generation for id, generation in older if roster.present(id)}
     used = additions(settings) if running else []
     for id, generation in running.items():
-        if lacking := [one for one in used if one.since > generation]:
+        if lacking := [addition for addition in used if addition.since > generation]:
             yield id, f"{id} runs an older flip version, which does not support {few(lacking, 3)}"

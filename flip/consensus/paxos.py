@@ -114,8 +114,10 @@ class Paxos:
         answers: dict[str, ConsensusResponse] = {}
 
         def ask(id: str) -> Deferred[Any]:
-            asked = self._ask_any(id, question)
-            return asked.addCallbacks(lambda one: answers.__setitem__(id, one), ignore_no_response)
+            def note(answer: ConsensusResponse) -> None:
+                answers[id] = answer
+
+            return self._ask_any(id, question).addCallbacks(note, ignore_no_response)
 
         await gatherResults([ask(id) for id in ids])
         for answer in answers.values():

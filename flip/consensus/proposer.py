@@ -1,4 +1,9 @@
-"""The Paxos proposer: commits the next revision, after completing any that may be chosen."""
+"""The Paxos proposer: commits the next revision, after completing any that may be chosen.
+
+A round has two phases. PREPARE collects promises to reject lower ballots; if an acceptor has
+already accepted a value, the round must propose that one. ACCEPT then asks for the votes. The value
+is *chosen* once a quorum has accepted it, even if no node knows that yet.
+"""
 
 from __future__ import annotations
 
@@ -65,6 +70,13 @@ class Decision:
     complaints: Mapping[str, str] = field(default_factory=dict)
 
 
+class _Proposed(NamedTuple):
+    """A revision that this node has proposed, and that may have been chosen."""
+
+    number: int
+    document: bytes
+
+
 class Proposer:
     """Runs Paxos rounds.
 
@@ -117,15 +129,16 @@ class Proposer:
             later revision. Its exceptions propagate.
         """
         decision = Decision(Outcome.UNCHANGED)
-        mine = None
+        proposed: _Proposed | None = None
         began = self._clock.seconds()
         attempt = 0
         while True:
             state = self._acceptor_store.state
-            if mine is not None and state.number >= mine[0]:
-                if state.document == mine[1] or self._revisions.follows(state.document, mine[1]):
+            if proposed is not None and state.number >= proposed.number:
+                if self._includes(state.document, proposed.document):
                     return Decision(Outcome.DECIDED)
-                decision, mine = Decision(Outcome.UNCHANGED), None  # a different one was chosen
+                decision = Decision(Outcome.UNCHANGED)  # a different revision was chosen
+                proposed = None
             if self._clock.seconds() - began >= LIMIT:
                 return decision
             attempt += 1
@@ -140,7 +153,7 @@ class Proposer:
                     if value is None:
                         return Decision(Outcome.DECIDED)
                     decision.outcome = Outcome.UNKNOWN
-                    mine = (state.number + 1, value)
+                    proposed = _Proposed(state.number + 1, value)
                 answers = await self._broadcast(members, RequestType.ACCEPT, ballot, value)
                 self._note_missing(decision, members, answers)
                 if _is_quorum(answers, ballot, members) and self._is_at(state.document):
@@ -148,7 +161,12 @@ class Proposer:
             if self._is_at(state.document):
                 await deferLater(self._clock, self._pause(attempt))
 
+    def _includes(self, committed: bytes, document: bytes) -> bool:
+        """Return whether a revision is the committed one, or one of its ancestors."""
+        return committed == document or self._revisions.follows(committed, document)
+
     def _is_at(self, document: bytes) -> bool:
+        """Return whether `document` is still the committed revision."""
         return self._acceptor_store.state.document == document
 
     def _note_missing(self, decision: Decision, members: Members, answers: Answers) -> None:
@@ -181,9 +199,8 @@ class Proposer:
                 done.callback(answers)
 
         for id in members.disks:
-            self._ask(id, question).addCallback(heard, id).addErrback(ignore_no_response).addBoth(
-                ended, id
-            )
+            asked = self._ask(id, question)
+            asked.addCallback(heard, id).addErrback(ignore_no_response).addBoth(ended, id)
         return done
 
     def _next_ballot(self) -> Ballot:
@@ -195,13 +212,18 @@ class Proposer:
 
 
 def _is_quorum(answers: Answers, ballot: Ballot, members: Members) -> bool:
-    return sum(one.promised == ballot for one in answers.values()) >= members.needed
+    return sum(answer.promised == ballot for answer in answers.values()) >= members.needed
 
 
 def _highest_accepted(answers: Answers) -> bytes | None:
     """Return the value accepted with the highest ballot, if any; it may already be chosen."""
-    found = [(one.accepted, one.document) for one in answers.values() if one.accepted]
-    return max(found)[1] if found else None
+    accepted = [
+        (answer.accepted, answer.document) for answer in answers.values() if answer.accepted
+    ]
+    if not accepted:
+        return None
+    _, document = max(accepted)
+    return document
 
 
 def ignore_no_response(failure: Failure) -> None:

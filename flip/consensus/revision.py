@@ -104,7 +104,7 @@ class Revision(msgspec.Struct, frozen=True):
         keys = [key] if isinstance(key, str) else list(key)
         if not self.old_key:
             return keys
-        others = [one for one in keys if one != self.old_key]
+        others = [listed_key for listed_key in keys if listed_key != self.old_key]
         return [*others, self.old_key] if self.sealing else [self.old_key, *others]
 
     @property
@@ -112,7 +112,7 @@ class Revision(msgspec.Struct, frozen=True):
         """Per system, the data points that a fence blocks."""
         points = [point for fence in self.fences for point in fence.blocked]
         names = {name for name, _ in points}
-        return {name: frozenset(id for of, id in points if of == name) for name in names}
+        return {name: frozenset(id for system, id in points if system == name) for name in names}
 
     def includes(self, id: str) -> bool:
         """Return whether a server is in the cluster, is joining it, or is still leaving it."""
@@ -132,7 +132,9 @@ class Revision(msgspec.Struct, frozen=True):
         settings = {**self.file}
         if self.old_key:
             settings["key"] = self.keys
-        servers = {id: one for id, one in wanted.items() if id in self.members or id == joining}
+        servers = {
+            id: server for id, server in wanted.items() if id in self.members or id == joining
+        }
         servers |= self.leaving
         settings["servers"] = servers
         if servers.keys() != wanted.keys():
@@ -215,7 +217,8 @@ def check_size(document: bytes) -> None:
     :raises CannotAgree: it exceeds `LARGEST`.
     """
     if len(document) > LARGEST:
-        size, limit = (count / 1024 / 1024 for count in (len(document), LARGEST))
+        size = len(document) / 1024 / 1024
+        limit = LARGEST / 1024 / 1024
         raise CannotAgree(f"The configuration is {size:.1f} MiB; the limit is {limit:.0f} MiB.")
 
 

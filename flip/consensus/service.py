@@ -3,6 +3,10 @@
 An operator commits the desired configuration in one revision. The cluster then reaches it in small
 steps, one revision each. Any member can take a remaining step, so a node failure never leaves a
 change half done.
+
+`ConsensusService` wires the parts together, and looks for such a step once per `TICK`. A *document*
+is an encoded revision. A *forced reconfiguration* continues without a majority that is permanently
+lost; see docs/internals/consensus.md.
 """
 
 from __future__ import annotations
@@ -59,7 +63,8 @@ from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, Requ
 TICK = 1.0  # seconds between checks for outstanding steps
 FETCH_DELAY = 0.1  # seconds; the longest random delay before fetching a later revision
 RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and release
-FENCE_POLLS, FENCE_PAUSE = 20, 0.05  # per tick, while a fence leaves a resource without an owner
+FENCE_POLLS = 20  # per tick, while a fence leaves a resource without an owner
+FENCE_PAUSE = 0.05  # seconds between those polls
 
 Amend = Callable[[Revision, bytes], Revision | None]
 
@@ -125,7 +130,9 @@ class FenceWatch:
             for fence in revision.fences
             if fence in self._unrenewable or not self._renewable(fence, revision)
         }
-        return [one for one, since in self._unrenewable.items() if now >= since + kept(one.lease)]
+        return [
+            fence for fence, since in self._unrenewable.items() if now >= since + kept(fence.lease)
+        ]
 
     async def ended(self, expired: list[Fence], revision: Revision) -> list[Fence]:
         """Return the `expired` fences whose old leases too few voters may be prolonging (E13)."""
@@ -133,13 +140,13 @@ class FenceWatch:
         answers = await self._poll(filter(self._acceptor_set.present, voters)) if voters else {}
 
         def prolonging(fence: Fence) -> int:
-            done = {id for id, one in answers.items() if one.released >= fence.since}
+            done = {id for id, answer in answers.items() if answer.released >= fence.since}
             return sum(id in revision.members and id not in done for id in fence.voters)
 
         return [
-            one
-            for one in expired
-            if not one.prolonged or prolonging(one) < majority(len(one.voters))
+            fence
+            for fence in expired
+            if not fence.prolonged or prolonging(fence) < majority(len(fence.voters))
         ]
 
     def _renewable(self, fence: Fence, revision: Revision) -> bool:
@@ -151,7 +158,7 @@ class FenceWatch:
     async def released(self, revision: Revision) -> list[Fence]:
         """Return the fences whose resources every possible owner reports as released."""
         fences = [
-            one for one in revision.fences if all(map(self._acceptor_set.present, one.owners))
+            fence for fence in revision.fences if all(map(self._acceptor_set.present, fence.owners))
         ]
         answers = await self._poll(sorted({id for fence in fences for id in fence.owners}))
         return [
@@ -279,7 +286,8 @@ class ConsensusService:
         if not former or revision is None:
             return None
         file = decode(former).file
-        return file if (file_digest(file),) == revision.files[-2:-1] else None
+        is_previous = len(revision.files) >= 2 and revision.files[-2] == file_digest(file)
+        return file if is_previous else None
 
     @property
     def base(self) -> Values | None:
@@ -362,8 +370,8 @@ class ConsensusService:
             check_size(encode(wanted))
             if blockers := await self._applier.blockers(wanted):
                 raise CannotAgree("\n".join(("It cannot be applied yet:", *blockers)))
-            if not force and (found := complaints(await self.examine(wanted))):
-                raise CannotAgree("\n".join(("These nodes cannot apply it:", *found)))
+            if not force and (objections := complaints(await self.examine(wanted))):
+                raise CannotAgree("\n".join(("These nodes cannot apply it:", *objections)))
             decision = await self._propose(base, wanted)
         return await self._explained(decision)
 
@@ -463,6 +471,7 @@ class ConsensusService:
         return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
 
     def _heard(self, change: Change) -> None:
+        """Fetch a later revision if a peer's record, which has its number plus one, shows one."""
         record = change.record
         if self._loop.running:
             self.founders.heard(change.member)
@@ -526,11 +535,14 @@ class ConsensusService:
             self._begin(self._lift_fences(base))
 
     async def _lift_fences(self, base: bytes) -> None:
+        """Commit a revision without the fences whose old leases have ended or been released."""
         revision = decode(base)
         lifted = await self._fences.ended(self._fences.expired(revision), revision)
         if self.acceptor_set.coordinator(revision) == self._me:
-            for _ in range(FENCE_POLLS if revision.fenced else 1):
-                lifted = lifted or await self._fences.released(revision)
+            polls = FENCE_POLLS if revision.fenced else 1
+            for _ in range(polls):
+                if not lifted:
+                    lifted = await self._fences.released(revision)
                 if lifted or not self._loop.running or base != self.predecessor:
                     break
                 await deferLater(self._clock, FENCE_PAUSE)
@@ -538,6 +550,7 @@ class ConsensusService:
             await self._decide(base, partial(without_fences, revision, base, lifted))
 
     def _begin(self, step: Coroutine[Any, Any, object]) -> None:
+        """Run a step in the background; no other one starts until it has ended."""
         self._stepping = True
 
         def ended(_: object) -> None:
@@ -578,4 +591,4 @@ def _amended(amend: Amend, base: bytes) -> Revision | None:
 
 def complaints(answers: Mapping[str, ConsensusResponse]) -> list[str]:
     """Return the objections in some responses, each prefixed with its node's ID."""
-    return [f"{id}: {one}" for id, answer in answers.items() for one in answer.complaints]
+    return [f"{id}: {text}" for id, answer in answers.items() for text in answer.complaints]

@@ -1,11 +1,12 @@
 """Pure functions that derive the next revision: a new file, a key change, a join or a removal.
 
-Fences keep a resource exclusive while it moves to a different data point.
+Throughout, `before` is a revision, `document` its encoding, and `now` the successor being built.
 
-Leases are granted per system and data point, so a renamed, moved, regrouped or re-added resource
-would get a second lease beside the old one. The revision that takes a resource out of an exclusive
-data point therefore records a fence. Until a later revision lifts it, voters grant neither the
-old data point nor any that has gained the resource. docs/internals/leases.md has the argument.
+A *fence* keeps a resource exclusive while it moves to a different data point. Leases are granted
+per system and data point, so a renamed, moved, regrouped or re-added resource would get a second
+lease beside the old one. The revision that takes a resource out of an exclusive data point
+therefore records a fence. Until a later revision lifts it, voters grant neither the old data point
+nor any that has gained the resource. docs/internals/leases.md has the argument.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from msgspec.structs import replace
 
 from flip.allocation.preferences import PlacementPreferences
 from flip.allocation.topology import assign_default_owners
+from flip.config import System
 from flip.config.build import Layout, layout
 from flip.config.changes.withdrawn import given_up
 from flip.config.resources import ResourceSlot, exclusive_slots
@@ -37,14 +39,15 @@ from flip.consensus.revision import (
 
 def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
     """Return the fences of `now`, a revision that replaces the file of `before`."""
-    old, new = (exclusive_slots(layout(one.file).systems) for one in (before, now))
+    old = exclusive_slots(layout(before.file).systems)
+    new = exclusive_slots(layout(now.file).systems)
     lost: dict[str, list[ResourceSlot]] = {}
-    for one in sorted(old - new):
-        lost.setdefault(one.system, []).append(one)
+    for slot in sorted(old - new):
+        lost.setdefault(slot.system, []).append(slot)
     fences = [*before.fences]
     if lost:
         servers, systems = layout(before.cluster_settings())
-        remaining = {(one.system, one.datum) for one in new}
+        remaining = {(slot.system, slot.datum) for slot in new}
         for name in lost.keys() & systems.keys():
             fences.append(
                 Fence(
@@ -54,8 +57,10 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
                     voters=systems[name].voters,
                     # A node that no longer lists the system may not have released it yet.
                     owners=tuple(servers),
-                    resources=tuple(one.resource for one in lost[name]),
-                    blocked=_points(one for one in lost[name] if one[1:] in remaining),
+                    resources=tuple(slot.resource for slot in lost[name]),
+                    blocked=_points(
+                        slot for slot in lost[name] if (slot.system, slot.datum) in remaining
+                    ),
                     prolonged=systems[name].fence is not None,
                 )
             )
@@ -64,13 +69,14 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
 
 
 def _blocking(fence: Fence, gained: Iterable[ResourceSlot]) -> Fence:
+    """Return a fence that also blocks the data points that have gained one of its resources."""
     resources = {*fence.resources}
-    blocked = _points(one for one in gained if one.resource in resources)
+    blocked = _points(slot for slot in gained if slot.resource in resources)
     return replace(fence, blocked=tuple(sorted({*fence.blocked, *blocked})))
 
 
 def _points(slots: Iterable[ResourceSlot]) -> tuple[tuple[str, str], ...]:
-    return tuple(sorted({(one.system, one.datum) for one in slots}))
+    return tuple(sorted({(slot.system, slot.datum) for slot in slots}))
 
 
 def after(before: Revision, document: bytes, **changes: Any) -> Revision:
@@ -88,8 +94,9 @@ def after(before: Revision, document: bytes, **changes: Any) -> Revision:
 
 
 def _withdrawn(before: Revision, now: Revision) -> dict[str, int]:
+    """Return `Revision.withdrawn` after a change of the file; the oldest values are dropped."""
     values = before.withdrawn | dict.fromkeys(given_up(before.file, now.file), now.number)
-    return dict(sorted(values.items(), key=lambda item: item[1])[-WITHDRAWN:])
+    return dict(sorted(values.items(), key=lambda entry: entry[1])[-WITHDRAWN:])
 
 
 def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
@@ -121,21 +128,29 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
     """
     check_whole(file)
     servers = file.get("servers", {})
-    leaving = {
-        id: {key: value for key, value in one.items() if key in ("ip", "port", "priority")}
-        for id, one in {**before.file.get("servers", {}), **before.leaving}.items()
-        if id in before.members and id not in servers
-    }
+    leaving = _leaving(before, servers)
     gone = [id for id in before.wanted if id not in servers and id not in before.members]
     left = (*(id for id in before.left if id not in {*gone, *servers}), *gone)[-REMEMBERED:]
     files = (*before.files, file_digest(file))[-REMEMBERED:]
-    reused = {(one.ip, one.port) for one in layout(file).servers.values()}
-    lost = {id: at for id, at in before.lost.items() if id in servers or at not in reused}
+    reused = {(server.ip, server.port) for server in layout(file).servers.values()}
+    lost = {
+        id: address for id, address in before.lost.items() if id in servers or address not in reused
+    }
     changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files, "lost": lost}
-    move = move or files[-1] in before.files[-1 - before.moves : -1]
-    moves = before.moves + 1 if move else 0
+    files_before_latest_moves = before.files[-1 - before.moves : -1]
+    undoes_moves = files[-1] in files_before_latest_moves
+    moves = before.moves + 1 if move or undoes_moves else 0
     now = after(before, document, moves=moves, **changes, **_key_rotation(before, file))
     return msgspec.structs.replace(now, fences=fences_after(before, now))
+
+
+def _leaving(before: Revision, servers: Container[str]) -> dict[str, dict[str, Any]]:
+    """Return `Revision.leaving` for a new file with these servers."""
+    return {
+        id: {key: value for key, value in server.items() if key in ("ip", "port", "priority")}
+        for id, server in {**before.wanted, **before.leaving}.items()
+        if id in before.members and id not in servers
+    }
 
 
 def with_failback(
@@ -182,7 +197,9 @@ def without_old_key(before: Revision, document: bytes) -> Revision:
 
 def without_fences(before: Revision, document: bytes, lifted: Collection[Fence]) -> Revision:
     """Lift fences whose resources no node still holds under the old leases."""
-    return after(before, document, fences=tuple(one for one in before.fences if one not in lifted))
+    return after(
+        before, document, fences=tuple(fence for fence in before.fences if fence not in lifted)
+    )
 
 
 def with_member(before: Revision, document: bytes, id: str, disk: str) -> Revision:
@@ -200,10 +217,10 @@ def with_shares(before: Revision, document: bytes) -> Revision:
 
 def without(before: Revision, document: bytes, id: str) -> Revision:
     """Remove a leaving member that is absent or has released all of its resources."""
-    members = {one: disk for one, disk in before.members.items() if one != id}
-    leaving = {one: where for one, where in before.leaving.items() if one != id}
-    left = (*(one for one in before.left if one != id), id)[-REMEMBERED:]
-    newcomers = tuple(one for one in before.newcomers if one != id)
+    members = {member: disk for member, disk in before.members.items() if member != id}
+    leaving = {member: address for member, address in before.leaving.items() if member != id}
+    left = (*(member for member in before.left if member != id), id)[-REMEMBERED:]
+    newcomers = tuple(member for member in before.newcomers if member != id)
     return after(before, document, members=members, leaving=leaving, left=left, newcomers=newcomers)
 
 
@@ -223,26 +240,39 @@ def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str,
         if _is_reordered(former, current, name):
             continue
         old = before.homes.get(name) or _default_owners(former, before.members, name, {})
-        # A moved data point keeps its entry, and counts there, so that no other one compensates.
-        sharing = {*former.systems[name].placement_order(former.servers)} & before.members.keys()
-        sharing -= {*before.newcomers}
-        was = former.systems[name].special
-        moving = now.moves > before.moves
-        counted = {
-            id: old[id]
-            for id, one in system.special.items()
-            if id in old
-            and (moving or (id in was and was[id].prefer == one.prefer and one.prefer in sharing))
-        }
-        found = _default_owners(current, now.members.keys() - {*now.newcomers}, name, old, counted)
-        if found != _default_owners(current, now.members, name, {}):
-            owners[name] = found
+        counted = _counted_at_default(before, now, former, system, old)
+        assigned = _default_owners(
+            current, now.members.keys() - {*now.newcomers}, name, old, counted
+        )
+        if assigned != _default_owners(current, now.members, name, {}):
+            owners[name] = assigned
     return owners
+
+
+def _counted_at_default(
+    before: Revision, now: Revision, former: Layout, system: System, old: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the data points that count for their `old` default owner despite a `prefer`.
+
+    A moved data point keeps its entry, and counts there, so that no other one compensates.
+    """
+    former_system = former.systems[system.name]
+    sharing = {*former_system.placement_order(former.servers)} & before.members.keys()
+    sharing -= {*before.newcomers}
+    is_move = now.moves > before.moves
+    counted = {}
+    for id, point in system.special.items():
+        former_point = former_system.special.get(id)
+        same_preference = former_point is not None and former_point.prefer == point.prefer
+        if id in old and (is_move or (same_preference and point.prefer in sharing)):
+            counted[id] = old[id]
+    return counted
 
 
 def _is_reordered(former: Layout, current: Layout, name: str) -> bool:
     """Return whether a new `order` rearranges the servers, which asks for a fresh placement."""
-    old, new = (one.systems[name].placement_order(one.servers) for one in (former, current))
+    old = former.systems[name].placement_order(former.servers)
+    new = current.systems[name].placement_order(current.servers)
     common = {*old} & {*new}
     moved = [id for id in old if id in common] != [id for id in new if id in common]
     return moved and former.systems[name].order != current.systems[name].order
@@ -255,12 +285,16 @@ def _default_owners(
     old: Mapping[str, str],
     counted: Mapping[str, str] = MappingProxyType({}),
 ) -> dict[str, str]:
+    """Share a system's data points among `members`, staying close to the `old` default owners.
+
+    :param counted: see `_counted_at_default`.
+    """
     system = cluster.systems[name]
     servers = cluster.servers
     weights = {id: servers[id].weight for id in system.placement_order(servers) if id in members}
     if not weights:
         return {}
-    prefer = {id: one.prefer for id, one in system.special.items() if one.prefer in weights}
-    prefer |= {id: on for id, on in counted.items() if id in prefer and on in weights}
+    prefer = {id: point.prefer for id, point in system.special.items() if point.prefer in weights}
+    prefer |= {id: owner for id, owner in counted.items() if id in prefer and owner in weights}
     preferences = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
     return assign_default_owners(system.data, [*weights], preferences, old)

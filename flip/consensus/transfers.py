@@ -42,7 +42,9 @@ class FailedTransfers:
 
     def prune(self) -> None:
         """Forget the failures of transfers that are no longer needed."""
-        self._failures = {id: one for id, one in self._failures.items() if self._is_needed(id)}
+        self._failures = {
+            id: failure for id, failure in self._failures.items() if self._is_needed(id)
+        }
 
     def error(self, peer: str) -> str | None:
         """Describe the failure, if the peer has responded over UDP since, and so has not died."""

@@ -40,9 +40,9 @@ def blockers(
         if len(former.voters) - len(missing) < majority(len(former.voters)):
             message = f"a majority of the current voters must be up ({', '.join(missing)} missing)"
             yield ValidationIssue(path, message)
-        left = since + kept(max(system.lease, former.lease)) - now
-        if left > 0:
-            when = "once all nodes run the last change" if left == math.inf else f"in {left:.0f} s"
+        wait = since + kept(max(system.lease, former.lease)) - now
+        if wait > 0:
+            when = "once all nodes run the last change" if wait == math.inf else f"in {wait:.0f} s"
             yield ValidationIssue(
                 path, f"leases granted by earlier voters may still be valid; try again {when}"
             )
@@ -56,12 +56,12 @@ def longer_leases(
     A fence and a change of voters wait only for the lease of `before` (E14).
     """
     for name, former in before.systems.items():
-        left = voter.longer_lease_left(former, now) if former.exclusive else 0.0
-        if left > 0 and _ends_grants(former, after.systems.get(name)):
+        wait = voter.longer_lease_left(former, now) if former.exclusive else 0.0
+        if wait > 0 and _ends_grants(former, after.systems.get(name)):
             yield ValidationIssue(
                 ("cluster", "system", name),
                 f"a node may still hold the earlier, longer lease of {name}, so its voters and"
-                f" resources cannot change yet; try again in {math.ceil(left)} s",
+                f" resources cannot change yet; try again in {math.ceil(wait)} s",
             )
 
 
