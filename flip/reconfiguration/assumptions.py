@@ -1,4 +1,10 @@
-"""Substitutes for the forecast of a host that sent none, from its gossiped state; pure."""
+"""Substitutes for the forecast of a host that sent none, from its gossiped state; pure.
+
+A *forecast* says what a change would mean on one host, with an *outlook* for each of its systems.
+The preview needs one for every present node, but a node may be silent, object to the change, or run
+an older version. `forecast_of` then assumes the worst of a silent or objecting node, and that an
+older node stays as it is, apart from the faults that it reports.
+"""
 
 from __future__ import annotations
 
@@ -38,12 +44,7 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
         return structs.replace(sent, outlooks=outlooks)
     before = _systems(change.before, id)
     after = _systems(change.settled, id)
-    released = {}
-    for name, system in before.items():
-        data = outdated(system, after.get(name))
-        if answer is not None and name in after:
-            data.update(_respelled(system, after[name]))
-        released[name] = tuple(sorted(data))
+    released = _released(before, after, has_answered=answer is not None)
     outlooks = {}
     undrained = _undrained(record, before, after)
     for name, system in after.items():
@@ -65,7 +66,24 @@ def objects(change: Proposal, id: str) -> bool:
     return bool(answer and answer.forecast is None and answer.complaints and answer.running)
 
 
+def _released(
+    before: Mapping[str, System], after: Mapping[str, System], *, has_answered: bool
+) -> dict[str, tuple[str, ...]]:
+    """Return, by system, the data points that a node releases because their settings change.
+
+    :param has_answered: the node has answered without a forecast, as an older version does.
+    """
+    released = {}
+    for name, system in before.items():
+        data = outdated(system, after.get(name))
+        if has_answered and name in after:
+            data.update(_respelled(system, after[name]))
+        released[name] = tuple(sorted(data))
+    return released
+
+
 def _systems(config: Config, id: str) -> dict[str, System]:
+    """Return a node's systems with its own settings; none if it is not a server."""
     if id not in config.servers:
         return {}
     seen = seen_by(config, id)
@@ -87,7 +105,9 @@ def _undrained(
 
 def _respelled(before: System, after: System) -> Iterator[str]:
     """Yield the VIPs that an older node releases because their place is written differently."""
-    for datum in before.data if before.provider and before != after else ():
+    if not before.provider or before == after:
+        return
+    for datum in before.data:
         if datum in after.points:
             old = before.points[datum].config
             new = after.points[datum].config
@@ -101,14 +121,18 @@ def _terms(system: System) -> System:
 
 
 def _gossiped(record: Record | None, system: str) -> Outlook:
+    """Return the outlook of a node whose eligibility stays as its record shows it."""
     state = eligibility_state(record, system)
-    reason = exclusion_cause(record, system).message if record is not None and state else ""
+    reason = ""
+    if record is not None and state is not EligibilityState.FIT:
+        reason = exclusion_cause(record, system).message
     return Outlook(state, penalties(record).get(system, 0), reason)
 
 
 def _unable(outlook: Outlook, reason: str, *, unchanged: bool) -> Outlook:
     """Assume that a node acquires nothing, and keeps only what the change does not concern."""
-    acquiring, keeping = (Impediment(reason, (), fails) for fails in (True, False))
+    acquiring = Impediment(reason, (), fails=True)
+    keeping = Impediment(reason, (), fails=False)
     if unchanged:
         return structs.replace(outlook, obstacles=(acquiring,))
     state = max(outlook.state, EligibilityState.FAILING)
@@ -118,15 +142,17 @@ def _unable(outlook: Outlook, reason: str, *, unchanged: bool) -> Outlook:
 def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable]) -> Outlook:
     """Add what an older node has found: interfaces that it lacks, and new checks that fail."""
     obstacles = []
-    for _, name, reason in (one for one in reports if one.system == system.name):
+    for system_name, interface, reason in reports:
+        if system_name != system.name:
+            continue
+        # A report without an interface concerns every data point.
         points = system.points.values()
-        data = tuple(one.id for one in points if name in ("", interface_of(one.config)))
+        data = tuple(point.id for point in points if interface in ("", interface_of(point.config)))
         if not data:
             continue
-        obstacles.append(Impediment(reason, data, fails=True))
-        if "a route's" in reason:  # the fixed wording of releases that send no forecast
-            obstacles[-1] = Impediment(reason, data, fails=False)
-        elif system.provider is not None or not name:
+        is_route = "a route's" in reason  # the fixed wording of releases that send no forecast
+        obstacles.append(Impediment(reason, data, fails=not is_route))
+        if not is_route and (system.provider is not None or not interface):
             outlook = structs.replace(outlook, state=EligibilityState.UNFIT, reason=reason)
     return structs.replace(outlook, obstacles=tuple(obstacles))
 

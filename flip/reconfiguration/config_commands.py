@@ -1,4 +1,10 @@
-"""Reviews a change to the cluster's configuration on all hosts, and commits it."""
+"""Reviews a change to the cluster's configuration on all hosts, and commits it.
+
+A change takes three steps. `submit` derives the desired file from the committed revision. `review`
+has every present host examine it, and predicts its effects; an unsafe effect is a *refusal*, which
+only `force` overrides. Consensus then commits it. If the cluster has changed meanwhile, the steps
+start again.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +15,10 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
+from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import changes, obstacles, own_obstacles
+from flip.config.locations import ValidationIssue
 from flip.config.values import ManualFailback
 from flip.consensus import older_nodes
 from flip.consensus.active_config import configure
@@ -37,6 +45,7 @@ from flip.consensus.successors import (
     without_old_key,
 )
 from flip.errors import BadRequest, CannotAgree, ConfigError
+from flip.exclusive.lease import majority
 from flip.log import few
 from flip.membership.roster import Roster
 from flip.monitoring.parts import NodeParts, RunningNode
@@ -45,7 +54,7 @@ from flip.reconfiguration import effects
 from flip.reconfiguration.assumptions import can_answer
 from flip.reconfiguration.failure_preview import preview_failures
 from flip.reconfiguration.peer_files import vouches_for
-from flip.reconfiguration.prediction import predict
+from flip.reconfiguration.prediction import Prediction, predict
 from flip.reconfiguration.reload import Reload
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
@@ -55,7 +64,8 @@ IN_FORCE = "in force"
 NOT_ASKED = "not asked"
 OVERTAKEN = "overtaken"
 ATTEMPTS = 10  # while concurrent changes keep invalidating the review
-KEY_WAIT, KEY_POLL = 30.0, 0.1  # seconds for which `drop_key` waits for a rotation to complete
+KEY_WAIT = 30.0  # seconds for which `drop_key` waits for a rotation to complete
+KEY_POLL = 0.1  # seconds between its checks
 MOST_SCENARIOS = 3  # of `plan`: now, --down and --then-down
 NEW_FILE = "the new file"
 REVOKED = (
@@ -120,16 +130,19 @@ class ConfigCommands:
         file = request.get("file")
         if not isinstance(file, dict):
             raise BadRequest("'file' must be an object that contains the configuration.")
-        dry, force = (request.get(name) is True for name in ("dry", "force"))
-        own = self._reloader.loaded.file
+        dry = request.get("dry") is True
+        force = request.get("force") is True
+        own_file = self._reloader.loaded.file
         ignored = [
             name
             for name in OWN
-            if name in file and name not in ("id", "key_file") and file[name] != own.get(name)
+            if name in file and name not in ("id", "key_file") and file[name] != own_file.get(name)
         ]
         wanted = shared(file)
         submitted = self.submit(lambda _: wanted, request.get("seen"), dry=dry, force=force)
-        return Deferred.fromCoroutine(submitted).addCallback(lambda one: one | {"ignored": ignored})
+        return Deferred.fromCoroutine(submitted).addCallback(
+            lambda answer: answer | {"ignored": ignored}
+        )
 
     async def submit(
         self,
@@ -152,26 +165,26 @@ class ConfigCommands:
         """
         consensus = self.consensus
         for _ in range(ATTEMPTS):
-            now = self.predecessor()
-            file, unchanged = await self._reloader.in_thread(self._resolve, target, now)
-            answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": now.files[-1]}
+            current = self.predecessor()
+            file, unchanged = await self._reloader.in_thread(self._resolve, target, current)
+            answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": current.files[-1]}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
             if unchanged and failback is None:
                 decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
                     return answer | self._decision_fields(decision)
-                if self.predecessor().file == now.file:
+                if self.predecessor().file == current.file:
                     return answer | {"outcome": IN_FORCE, "revision": consensus.number}
                 continue
-            if seen not in (None, now.files[-1]):
+            if seen not in (None, current.files[-1]):
                 break
-            answer |= (await self.review(file, now, move, failback)).answer
+            answer |= (await self.review(file, current, move, failback)).answer
             vet(answer)
             if dry:
                 return answer | {"outcome": NOT_ASKED}
             if answer["refusals"] and not force:
                 raise refusal(answer["refusals"])
-            if (committed := await self._commit(now, file, move, failback)) is not None:
+            if (committed := await self._commit(current, file, move, failback)) is not None:
                 return answer | self._decision_fields(committed)
         nothing: Answer = {"changes": [], "moves": [], "releases": [], "uncertain": []}
         return nothing | {"outcome": OVERTAKEN, "revision": consensus.number}
@@ -187,10 +200,10 @@ class ConfigCommands:
             raise CannotAgree("This node was removed from the cluster; use a different node.")
         return revision
 
-    def _resolve(self, target: Target, now: Revision) -> tuple[Values, bool]:
+    def _resolve(self, target: Target, current: Revision) -> tuple[Values, bool]:
         """Return the valid desired file, and whether it is the committed one."""
-        file = target(now.file)
-        if file is now.file:
+        file = target(current.file)
+        if file is current.file:
             return file, True
         check_size(encode(file))
         try:
@@ -198,14 +211,14 @@ class ConfigCommands:
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems) from None
         check_whole(file)
-        return file, equivalent(file, now.file)
+        return file, equivalent(file, current.file)
 
     async def suits_host(self, file: Values) -> bool:
         """Return whether this host alone finds that it can serve as well under a file as now."""
-        now = self.predecessor()
+        current = self.predecessor()
         reloader = self._reloader
         try:
-            wanted = await reloader.in_thread(with_file, now, encode(now), file)
+            wanted = await reloader.in_thread(with_file, current, encode(current), file)
             if await reloader.examine(wanted):
                 return False
             unservable, forecast = await reloader.foresee(wanted)
@@ -215,7 +228,8 @@ class ConfigCommands:
             return False
         record = self._node.parts.membership.own.record
         for name, outlook in forecast.outlooks.items():
-            fails_anew = outlook.state >= EligibilityState.FAILING > eligibility_state(record, name)
+            was_able = eligibility_state(record, name) < EligibilityState.FAILING
+            fails_anew = was_able and outlook.state >= EligibilityState.FAILING
             if outlook.obstacles or fails_anew:
                 return False
         return True
@@ -243,76 +257,109 @@ class ConfigCommands:
     ) -> Review:
         """Check the effect of a valid file on this host and on every other present one.
 
+        :param now: the revision that the change follows; by default, `predecessor`.
         :raises ConfigError: it cannot follow the committed configuration, even by force.
         :raises CannotAgree: it has a revoked key.
         """
         consensus = self.consensus
         parts = self._node.parts
+        in_thread = self._reloader.in_thread
         now = with_revoked(now or self.predecessor(), await self._former_keys())
-        wanted = await self._reloader.in_thread(_successor, now, encode(now), file, move, failback)
+        wanted = await in_thread(_successor, now, encode(now), file, move, failback)
         if not {*wanted.keys}.isdisjoint(now.revoked):
             raise CannotAgree(REVOKED)
         before = parts.config
-        try:
-            after = await self._reloader.view(wanted)
-            final = await self._reloader.view(_completed(wanted))
-        except ConfigError as error:
-            raise ConfigError(NEW_FILE, error.problems) from None
-        # Nodes that are lost permanently neither vote nor grant leases any more.
-        find_obstacles = own_obstacles if consensus.majority_lost else obstacles
-        if problems := tuple(one.problem for one in find_obstacles(before, after)):
-            raise ConfigError(NEW_FILE, problems)
+        after, final = await self._configurations(wanted)
+        self._require_allowed(before, after)
         answers = await _survey(parts, consensus, wanted)
         roster = parts.membership.roster
-        if unsupported := [*older_nodes.refusals(roster, now.file, file, answers=answers)]:
-            raise ConfigError(NEW_FILE, tuple(one.problem for one in unsupported))
+        _reject(older_nodes.refusals(roster, now.file, file, answers=answers))
         vouching = await self._vouching(file, answers)
-        present = [*filter(consensus.acceptor_set.present, wanted.members)]
-        departed = None
-        if wanted.leaving and 2 * len({*present} & {*wanted.wanted}) > len(wanted.wanted):
-            departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
-            present = [*filter(consensus.acceptor_set.present, present)]  # one may have left since
+        present, departed = await self._participants(wanted)
         held = _claims_of(roster, present)
         records = _records_of(roster, present)
         change = effects.Proposal(
             before, after, final, held, present, answers, records, departed, vouching
         )
-        prediction = await self._reloader.in_thread(predict, change)
+        prediction = await in_thread(predict, change)
         vanished = roster.absent - roster.left - roster.confirmed
-        doubled = await self._reloader.in_thread(_double_owners, change, vanished)
+        doubled = await in_thread(_double_owners, change, vanished)
         outages = [*prediction.outages, *doubled]
+        refusals = self._refusals(change, now, wanted, outages)
+        warnings = self._warnings(change, prediction, now, file) + _key_warnings(now, wanted)
+        answer: Answer = {
+            "changes": changes(before, after, wanted.leaving) + _servers(now, wanted),
+            "doubts": warnings,
+            "refusals": refusals,
+            "moves": [predicted._asdict() for predicted in prediction.moves],
+            "releases": [release._asdict() for release in prediction.releases],
+            "uncertain": prediction.uncertain,
+        }
+        return Review(answer, outages)
+
+    async def _configurations(self, wanted: Revision) -> tuple[Config, Config]:
+        """Return a revision's configuration at once, and after all servers have joined or left."""
+        try:
+            after = await self._reloader.view(wanted)
+            final = await self._reloader.view(_completed(wanted))
+        except ConfigError as error:
+            raise ConfigError(NEW_FILE, error.problems) from None
+        return after, final
+
+    def _require_allowed(self, before: Config, after: Config) -> None:
+        """Raise `ConfigError` unless a running cluster can make this change."""
+        # Nodes that are lost permanently neither vote nor grant leases any more.
+        find_obstacles = own_obstacles if self.consensus.majority_lost else obstacles
+        _reject(find_obstacles(before, after))
+
+    async def _participants(self, wanted: Revision) -> tuple[list[str], Config | None]:
+        """Return the `present` and `departed` of a `Proposal`.
+
+        Removed servers can leave only while a majority of the remaining ones is present.
+        """
+        is_present = self.consensus.acceptor_set.present
+        present = [id for id in wanted.members if is_present(id)]
+        if not wanted.leaving or len({*present} & {*wanted.wanted}) < majority(len(wanted.wanted)):
+            return present, None
+        departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
+        return [id for id in present if is_present(id)], departed  # a node may have left meanwhile
+
+    def _refusals(
+        self, change: effects.Proposal, current: Revision, wanted: Revision, outages: list[str]
+    ) -> list[str]:
+        """Return all reasons why a change needs to be forced, including the predicted `outages`."""
+        consensus = self.consensus
+        answers = change.answers
         # Before the first revision, an older node objects to any file but its own.
-        considered = [id for id, one in answers.items() if one.running or consensus.number]
-        informed = {id for id, one in answers.items() if one.in_force >= consensus.number}
+        considered = {
+            id: answer for id, answer in answers.items() if answer.running or consensus.number
+        }
+        informed = {id for id, answer in answers.items() if answer.in_force >= consensus.number}
         behind = [id for id in consensus.behind() if id not in informed]
-        staying = [id for id in present if id in final.servers]
-        refusals = [
-            *complaints({id: answers[id] for id in considered}),
+        staying = [id for id in change.present if id in change.final.servers]
+        voters = len(change.before.servers)
+        return [
+            *complaints(considered),
             *outages,
             *effects.partitions(change),
-            *effects.stragglers(_running(parts, staying), answers, len(before.servers)),
+            *effects.stragglers(_running(self._node.parts, staying), answers, voters),
             *effects.unfenced(wanted, answers),
-            *effects.lockouts(now, wanted, behind),
+            *effects.lockouts(current, wanted, behind),
         ]
-        warnings = [str(one) for one in final.warnings if one not in before.warnings]
+
+    def _warnings(
+        self, change: effects.Proposal, prediction: Prediction, current: Revision, file: Values
+    ) -> list[str]:
+        """Return the warnings about a new file, its effect on the hosts, and unknown versions."""
+        existing = change.before.warnings
+        warnings = [str(warning) for warning in change.final.warnings if warning not in existing]
         warnings += effects.degradations(change) + prediction.warnings
-        if unseen := older_nodes.unseen(roster, now.file, file, answers):
+        roster = self._node.parts.membership.roster
+        if unseen := older_nodes.unseen(roster, current.file, file, change.answers):
             warnings.append(
                 f"the flip version on {few(unseen)} is unknown; an older one cannot run this change"
             )
-        if (
-            now.sealing
-            and now.old_key
-            and wanted.old_key != now.old_key
-            and now.old_key in wanted.keys
-        ):
-            warnings.append("key: this is the previous key, so the last rotation is undone")
-        described = changes(before, after, wanted.leaving) + _servers(now, wanted)
-        answer: Answer = {"changes": described, "doubts": warnings, "refusals": refusals}
-        answer["moves"] = [one._asdict() for one in prediction.moves]
-        answer["releases"] = [one._asdict() for one in prediction.releases]
-        answer["uncertain"] = prediction.uncertain
-        return Review(answer, outages)
+        return warnings
 
     async def _commit(
         self, reviewed: Revision, file: Values, move: bool, failback: ManualFailback | None
@@ -395,13 +442,10 @@ class ConfigCommands:
 
     async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
         consensus = self.consensus
-        clock = self._node.parts.clock
         decision = await consensus.confirm()
         if decision.outcome is not Outcome.DECIDED:
             return self._decision_fields(decision) | {"away": []}
-        deadline = clock.seconds() + KEY_WAIT
-        while self._is_rotating() and clock.seconds() < deadline:
-            await deferLater(clock, KEY_POLL)
+        await self._await_rotation()
         reviewed = self.predecessor()
         away = consensus.behind()
         if len(reviewed.keys) == 1:
@@ -424,6 +468,13 @@ class ConfigCommands:
 
         return self._decision_fields(await consensus.change(amend)) | {"away": away}
 
+    async def _await_rotation(self) -> None:
+        """Wait up to `KEY_WAIT` seconds for all present nodes to encrypt with the newest key."""
+        clock = self._node.parts.clock
+        deadline = clock.seconds() + KEY_WAIT
+        while self._is_rotating() and clock.seconds() < deadline:
+            await deferLater(clock, KEY_POLL)
+
     async def _require_delivery(self, revision: Revision) -> None:
         """Refuse a revision that a running node may miss."""
         parts = self._node.parts
@@ -442,8 +493,8 @@ class ConfigCommands:
 
     def first_revision(self, request: Mapping[str, Any]) -> Deferred[int]:
         """Commit the first revision unless there is one; fires with the committed number."""
-        found = Deferred.fromCoroutine(self.consensus.found())
-        return found.addCallback(lambda _: self.consensus.number)
+        founding = Deferred.fromCoroutine(self.consensus.found())
+        return founding.addCallback(lambda _: self.consensus.number)
 
     def config(self, request: Mapping[str, Any]) -> Answer:
         """Return the committed cluster-wide settings, which may not be active on this node yet.
@@ -475,7 +526,21 @@ class ConfigCommands:
 def refusal(reasons: list[str]) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
     advice = "Correct the change, or add --force; in place of a reload, 'flip apply FILE --force'."
-    return CannotAgree("\n".join(("It is unsafe:", *(f"  {one}" for one in reasons), advice)))
+    return CannotAgree("\n".join(("It is unsafe:", *(f"  {reason}" for reason in reasons), advice)))
+
+
+def _reject(issues: Iterable[ValidationIssue]) -> None:
+    """Raise a `ConfigError` about the new file if there are any issues."""
+    if problems := tuple(issue.problem for issue in issues):
+        raise ConfigError(NEW_FILE, problems)
+
+
+def _key_warnings(current: Revision, wanted: Revision) -> list[str]:
+    """Return a warning if a change makes the previous key the current one again."""
+    has_rotated = current.sealing and current.old_key
+    if has_rotated and wanted.old_key != current.old_key and current.old_key in wanted.keys:
+        return ["key: this is the previous key, so the last rotation is undone"]
+    return []
 
 
 def _is_id_list(value: object) -> bool:
@@ -483,11 +548,11 @@ def _is_id_list(value: object) -> bool:
 
 
 def _successor(
-    now: Revision, document: bytes, file: Values, move: bool, failback: ManualFailback | None
+    current: Revision, document: bytes, file: Values, move: bool, failback: ManualFailback | None
 ) -> Revision:
     if failback is None:
-        return with_file(now, document, file, move)
-    return with_failback(now, document, file, failback)
+        return with_file(current, document, file, move)
+    return with_failback(current, document, file, failback)
 
 
 def _review_inputs(revision: Revision) -> object:
@@ -511,17 +576,22 @@ def _completed(revision: Revision) -> Revision:
     return replace(revision, members=dict.fromkeys(revision.wanted, ""), leaving={})
 
 
-def _servers(now: Revision, wanted: Revision) -> list[str]:
-    waiting = [id for id in wanted.wanted if id not in now.members]
-    lost = [id for id in waiting if id in now.lost and id in now.wanted]
+def _servers(current: Revision, wanted: Revision) -> list[str]:
+    """Describe the servers that a change invites, drops or removes, and the lost ones."""
+    waiting = [id for id in wanted.wanted if id not in current.members]
+    lost = [id for id in waiting if id in current.lost and id in current.wanted]
     joining = [id for id in waiting if id not in lost]
-    dropped = [id for id in now.wanted if id not in now.members and id not in wanted.wanted]
+    dropped = [id for id in current.wanted if id not in current.members and id not in wanted.wanted]
     advice = "is still listed; remove it, or it rejoins when it starts"
     return [
         *(f"servers: {id} joins when it starts" for id in joining),
         *(f"servers: {id} is lost and has no vote, but {advice}" for id in lost),
-        *(f"servers: {id} is lost, and is no longer listed" for id in dropped if id in now.lost),
-        *(f"servers: {id} is no longer invited" for id in dropped if id not in now.lost),
+        *(
+            f"servers: {id} is lost, and is no longer listed"
+            for id in dropped
+            if id in current.lost
+        ),
+        *(f"servers: {id} is no longer invited" for id in dropped if id not in current.lost),
         *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
     ]
 
@@ -545,6 +615,7 @@ async def _survey(
 
 
 def _is_awaited(roster: Roster, id: str) -> bool:
+    """Return whether a member is present and should be able to answer a survey."""
     if id not in roster or not roster.present(id):
         return False
     record = roster[id].record
@@ -565,9 +636,9 @@ def _records_of(roster: Roster, ids: Iterable[str]) -> dict[str, Record]:
 
 def _claims_of(roster: Roster, ids: Iterable[str]) -> dict[tuple[str, str], dict[str, Phase]]:
     """Return the claims of some members, by system and data point."""
-    found: dict[tuple[str, str], dict[str, Phase]] = {}
+    claims: dict[tuple[str, str], dict[str, Phase]] = {}
     for id in ids:
         for name, phases in (roster[id].claims or {}).items():
             for datum, phase in phases.items():
-                found.setdefault((name, datum), {})[id] = phase
-    return found
+                claims.setdefault((name, datum), {})[id] = phase
+    return claims

@@ -1,4 +1,9 @@
-"""Reloads as a three-way merge: only the file's edits since its base are submitted."""
+"""Reloads as a three-way merge: only the file's edits since its base are submitted.
+
+The *base* is the version of this node's file whose edits the cluster has already committed. The
+file may be behind the cluster, so submitting all of it would undo changes made through other nodes.
+An edit *conflicts* if the cluster has changed the same value, or has withdrawn it since the base.
+"""
 
 from __future__ import annotations
 
@@ -73,20 +78,20 @@ class FileEdits:
         await self._refuse_undone(shared(reloader.loaded.file), wanted)
         with reloader.staging(file):
             if problems := [*own_obstacles(reloader.loaded.config, await reloader.parse(file))]:
-                raise ConfigError(reloader.host.path, tuple(one.problem for one in problems))
+                raise ConfigError(reloader.host.path, tuple(issue.problem for issue in problems))
             try:
                 report = await self.commit(wanted)
             except NoFirstRevision as error:
                 return await self._reload_locally(file, error)
             try:
-                local = await reloader.take(file)
+                local_changes = await reloader.take(file)
             except FlipError as error:
                 if report:
                     raise PartlyReloaded(str(error)) from error
                 raise
         if not consensus.number or consensus.state.reloaded:
             await consensus.accept(wanted)
-        return [*report, *(change for change in local if change not in report)]
+        return [*report, *(change for change in local_changes if change not in report)]
 
     async def _refuse_undone(self, loaded: Values, wanted: Values) -> None:
         """Raise `EditConflict` if the cluster has undone an edit since the last reload.
@@ -154,7 +159,8 @@ class FileEdits:
         if outages:
             raise refusal(outages)
 
-    async def _reload_locally(self, file: Values, why: NoFirstRevision) -> list[str]:
+    async def _reload_locally(self, file: Values, error: NoFirstRevision) -> list[str]:
+        """Activate a file on this node alone, because `error` prevents a first revision."""
         await self.review_local(shared(file))
         precedence = self._reloader.precedence_for(file)
         changes = await self._reloader.take(file, precedence=precedence)
@@ -168,8 +174,8 @@ class FileEdits:
             id in answers and answers[id].running == self._reloader.fingerprint for id in servers
         ):
             return [*changes, "applied; all nodes run this file now"]
-        _log.warn("the file was applied to this node only: {why}", why=why.details)
-        return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
+        _log.warn("the file was applied to this node only: {why}", why=error.details)
+        return [*changes, f"applied to this node only; reload the other nodes as well. {error}"]
 
 
 class Comparison(NamedTuple):
@@ -177,6 +183,7 @@ class Comparison(NamedTuple):
 
     :ivar outstanding: the file's edits that are not committed.
     :ivar behind: all differences between the file and the committed settings.
+    :ivar is_base: whether the file is the base.
     :ivar is_earlier: whether the base is unknown, and an earlier revision had this file.
     """
 
@@ -221,9 +228,8 @@ def edited(
         removed = base["servers"].keys() - wanted["servers"].keys()
         if not removed.isdisjoint(committed["servers"]):
             # The file cannot remove references to a server that only the cluster has.
-            base, theirs = (
-                restricted(one, one["servers"].keys() - removed) for one in (base, theirs)
-            )
+            base = restricted(base, base["servers"].keys() - removed)
+            theirs = restricted(theirs, theirs["servers"].keys() - removed)
         merged = merge(base, wanted, theirs)
         conflicts = () if force else merged.conflicts
         if withdrawn and not conflicts and merged.file is not theirs:
@@ -231,12 +237,12 @@ def edited(
         if conflicts:
             raise _conflict(conflicts)
         return merged.file
-    found = differences(committed, wanted)
-    if not found:
+    differing = differences(committed, wanted)
+    if not differing:
         return committed
-    lines = [f"  {one}" for one in found[:LISTED]]
+    lines = [f"  {line}" for line in differing[:LISTED]]
     unknown = "This node has no earlier version of the file, so any difference may be outdated:"
-    raise EditConflict("\n".join((unknown, *lines, RESOLVE)), tuple(found))
+    raise EditConflict("\n".join((unknown, *lines, RESOLVE)), tuple(differing))
 
 
 def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[MergeConflict, ...]:
@@ -245,7 +251,9 @@ def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[Merge
     withdrawn = withdrawn_since_base(state)
     if state.reloaded:  # a restart has perhaps loaded the file since
         loaded = msgspec.json.decode(state.reloaded, type=dict)
-    if base is None or not withdrawn or not all("cluster" in one for one in (loaded, base, wanted)):
+    if base is None or not withdrawn:
+        return ()
+    if any("cluster" not in file for file in (loaded, base, wanted)):  # that of an invitation
         return ()
     if equivalent(loaded, base):
         return ()

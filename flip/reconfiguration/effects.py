@@ -54,18 +54,21 @@ class Proposal(NamedTuple):
 
     def holders(self, system: str, datum: str) -> list[str]:
         """Return the nodes that hold a data point now."""
-        return [id for id, one in self.held.get((system, datum), {}).items() if one is Phase.HELD]
+        return [
+            id for id, phase in self.held.get((system, datum), {}).items() if phase is Phase.HELD
+        ]
 
     def staying(self, config: Config, system: str) -> list[str]:
         """Return the servers of a system that are present and not shutting down."""
-        leaving = [id for id, one in self.records.items() if one.status == Status.LEAVING]
+        leaving = [id for id, record in self.records.items() if record.status == Status.LEAVING]
         return [id for id in config.servers_of(system) if id in self.present and id not in leaving]
 
 
 def missing_voters(change: Proposal, system: System) -> list[str]:
     """Return the absent voters of a system, if the others are too few to grant its leases."""
     absent = [id for id in system.voters if id not in change.present]
-    return absent if len(system.voters) - len(absent) < majority(len(system.voters)) else []
+    running = len(system.voters) - len(absent)
+    return absent if running < majority(len(system.voters)) else []
 
 
 def untested(change: Proposal, name: str) -> list[str]:
@@ -76,25 +79,36 @@ def untested(change: Proposal, name: str) -> list[str]:
     checks = {*change.settled.systems[name].checks}
     members = change.before.servers_of(name) if former is not None else ()
     changed = former is None or checks != {*former.checks}
-    return [
-        id
-        for id in change.staying(change.settled, name)
-        if id in change.answers and change.answers[id].forecast is None
-        if (changed if id in members else checks)
-    ]
+    nodes = []
+    for id in change.staying(change.settled, name):
+        has_new_checks = changed if id in members else bool(checks)
+        if has_new_checks and id in change.answers and change.answers[id].forecast is None:
+            nodes.append(id)
+    return nodes
 
 
 def loses_quorum(change: Proposal) -> bool:
     """Return whether the running nodes have a quorum now, and would not have one afterwards."""
-    had, has = (
-        has_quorum(one, sum(id in change.present for id in one.servers), witnessed=True)
-        for one in (change.before, change.settled)
-    )
+    had = _has_quorum_under(change.before, change.present)
+    has = _has_quorum_under(change.settled, change.present)
     return had and not has
+
+
+def _has_quorum_under(config: Config, present: Collection[str]) -> bool:
+    reached = sum(id in present for id in config.servers)
+    return has_quorum(config, reached, witnessed=True)
 
 
 def partitions(change: Proposal) -> Iterator[str]:
     """Yield the reasons why the nodes would lose contact or their quorum."""
+    yield from _simultaneous_readdressing(change)
+    yield from _unreachable_servers(change)
+    if loses_quorum(change):
+        yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
+
+
+def _simultaneous_readdressing(change: Proposal) -> Iterator[str]:
+    """Yield a reason if several servers change their address, and too few others keep theirs."""
     before = change.before.servers
     after = change.after.servers
     common = [id for id in before if id in after]
@@ -108,20 +122,22 @@ def partitions(change: Proposal) -> Iterator[str]:
             f"servers: {few(moved, LISTED)} would change their address at once and could lose"
             " contact; change one server at a time"
         )
+
+
+def _unreachable_servers(change: Proposal) -> Iterator[str]:
+    """Yield each new VIP, route or rule that would cut its owner off from a server."""
     taken = _server_addresses(change.final) - _server_addresses(change.before)
     for system, datum, id in sorted(taken)[:LISTED]:
         yield (
             f"{system}: {datum} has the address of the server {id}, which its owner could no longer"
             " reach; use a different address"
         )
-    forecasts = filter(None, (one.forecast for one in change.answers.values()))
-    subnets = {ip_network(subnet) for one in forecasts for subnet in one.subnets}
+    forecasts = filter(None, (answer.forecast for answer in change.answers.values()))
+    subnets = {ip_network(subnet) for forecast in forecasts for subnet in forecast.subnets}
     rejected = {*_rejected_servers(change.final, subnets)}
     rejected.difference_update(_rejected_servers(change.before, subnets))
     for system, entry, id in sorted(rejected)[:LISTED]:
         yield f"{system}: {entry} could keep its owner from reaching the server {id}"
-    if loses_quorum(change):
-        yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
 
 
 def _rejected_servers(
@@ -144,11 +160,11 @@ def _rejected_servers(
 def _server_addresses(config: Config) -> set[tuple[str, str, str]]:
     """Return the system, data point and server of each VIP that is also a server's address."""
     owners = {resource_of(server.ip): id for id, server in config.servers.items()}
-    found = (
-        one for system in filter(sets_addresses, config.systems.values()) for one in slots(system)
-    )
     return {
-        (one.system, one.datum, owners[one.resource]) for one in found if one.resource in owners
+        (slot.system, slot.datum, owners[slot.resource])
+        for system in filter(sets_addresses, config.systems.values())
+        for slot in slots(system)
+        if slot.resource in owners
     }
 
 
@@ -165,12 +181,12 @@ def unseen_owners(change: Proposal, vanished: Collection[str]) -> Iterator[str]:
     :param vanished: the members that are down without having left or being confirmed down.
     """
     before = change.before
-    exclusive = {one.resource for one in exclusive_slots(change.final.systems)}
+    exclusive = {slot.resource for slot in exclusive_slots(change.final.systems)}
     if not (vanished and exclusive):
         return
     for name, system in before.systems.items():
         ids = [id for id in before.servers_of(name) if id in vanished]
-        data = {one.datum: None for one in slots(system) if one.resource in exclusive}
+        data = {slot.datum: None for slot in slots(system) if slot.resource in exclusive}
         if ids and data and not system.exclusive:
             yield (
                 f"{name}: {few([*data], LISTED)} would be exclusive, but {few(ids)} may still serve"
@@ -180,15 +196,16 @@ def unseen_owners(change: Proposal, vanished: Collection[str]) -> Iterator[str]:
 
 
 def _shared_addresses(config: Config) -> set[tuple[str, str]]:
+    """Return the system and data point of each exclusive address that is listed twice."""
     systems = [*filter(sets_addresses, config.systems.values())]
     if not any(system.exclusive for system in systems):
         return set()
-    found = [one for system in systems for one in linked_slots(system)]
-    counts = Counter(one.resource for one in found)
+    all_slots = [slot for system in systems for slot in linked_slots(system)]
+    counts = Counter(slot.resource for slot in all_slots)
     return {
-        (one.system, one.datum)
-        for one in found
-        if counts[one.resource] > 1 and config.systems[one.system].exclusive
+        (slot.system, slot.datum)
+        for slot in all_slots
+        if counts[slot.resource] > 1 and config.systems[slot.system].exclusive
     }
 
 
@@ -230,7 +247,7 @@ def stragglers(running: Iterable[str], answered: Collection[str], voters: int) -
 def degradations(change: Proposal) -> list[str]:
     """Return a warning for each node that could not serve some of its data points."""
     return [
-        f"{id} cannot serve {one.system}: {one.reason}"
+        f"{id} cannot serve {report.system}: {report.reason}"
         for id, answer in change.answers.items()
-        for one in answer.unservable
+        for report in answer.unservable
     ]

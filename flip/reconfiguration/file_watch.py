@@ -1,4 +1,10 @@
-"""Tracks whether a node's file is in effect, and commits a file that all nodes restarted with."""
+"""Tracks whether a node's file is in effect, and commits a file that all nodes restarted with.
+
+The *base* is the version of the file whose edits are committed (see `edits.py`). A file is
+*requested* once a start or a reload has asked for it; an alarm then lasts until it is in effect. A
+file that is merely behind the cluster gets only a note in the status. Before the first revision
+there is nothing committed to compare with, so the node compares its file with those of its peers.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.alarms import AlarmCode
 from flip.config.sections import key_file
 from flip.consensus import older_nodes
+from flip.consensus.active_config import ActiveConfig
 from flip.consensus.base import legacy_base
 from flip.consensus.revision import Values, encode, fingerprint, local, shared
 from flip.consensus.service import ConsensusService
@@ -58,7 +65,7 @@ class FileWatch:
         self._locked_out = False  # whether the file's key would not let the node rejoin
         self._reason = ""  # why the last attempt failed
         self._retry_at = 0.0
-        self._compared: tuple[object, Comparison] | None = None
+        self._compared: tuple[object, Comparison] | None = None  # the last inputs, and the result
         self._replaced = ""  # the fingerprint of the file before a local reload
         self._unreloaded: list[str] = []  # the peers that may still run that file
         self._last_outdated: str | None = None  # the last peer that had not restarted with the file
@@ -116,11 +123,13 @@ class FileWatch:
         try:
             report = await self._edits.reload(await self._reloader.read())
         except FlipError as error:
-            self._requested, self._reason = True, summary(error)
+            self._requested = True
+            self._reason = summary(error)
             self._schedule(0)
             raise
         if not self._consensus.number and self._reloader.fingerprint != before:
-            self._replaced, self._unreloaded = before, [*self._node.parts.membership.roster.others]
+            self._replaced = before
+            self._unreloaded = [*self._node.parts.membership.roster.others]
         self._settle()
         self._schedule(0)
         if self._consensus.number:
@@ -139,22 +148,23 @@ class FileWatch:
         )
 
     async def _check_file(self) -> None:
+        """Update the alarms about the file, and schedule the next check if one is needed."""
         if self._timers.stopped:
             return
         try:
             if self._consensus.number:
-                again = await self._compare_with_revision()
+                check_again = await self._compare_with_revision()
             else:
-                again = await self._compare_with_peers()
+                check_again = await self._compare_with_peers()
         except ConfigError as error:
-            again = True
+            check_again = True
             if self._requested:
                 self._alarm(f"cannot be used: {few(error.problems, LISTED)}")
             for problem in error.problems:
                 if problem.place == key_file.SETTING and self._consensus.number:
                     self._report_key(alarm=f"its key file cannot be used ({problem.message})")
         revision = self._consensus.revision
-        if again or self._locked_out:
+        if check_again or self._locked_out:
             self._timers.ensure(PAUSE if self._requested else SLOW_PAUSE, self._start_check)
         elif revision is not None and revision.revoked:
             self._timers.ensure(KEY_PAUSE, self._start_check)
@@ -176,10 +186,14 @@ class FileWatch:
             self._report_key(note=f"the cluster does not accept the key in {path}")
 
     def _report_key(self, *, alarm: str | None = None, note: str | None = None) -> None:
+        """Report a rejected key as an alarm or as a note; with neither, clear both."""
         self._locked_out = bool(alarm or note)
         code = AlarmCode.KEY_OUTDATED
-        self._node.parts.alarms.set(code, alarm and f"{LOCKED_OUT}: {alarm}")
-        note = note and f"{LOCKED_OUT}: {note}. {code.remedy}"
+        if alarm:
+            alarm = f"{LOCKED_OUT}: {alarm}"
+        self._node.parts.alarms.set(code, alarm)
+        if note:
+            note = f"{LOCKED_OUT}: {note}. {code.remedy}"
         if note and note != self._consensus.key_note:
             _log.warn("{note}", note=note)
         self._consensus.key_note = note
@@ -189,32 +203,44 @@ class FileWatch:
         consensus = self._consensus
         loaded = self._reloader.loaded
         self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
-        if loaded.invalid is None and "cluster" not in loaded.file and not consensus.has_base:
-            await consensus.accept(shared(loaded.file))  # the file of an invitation has no edits
+        await self._accept_invitation(loaded)
         file = await self._reloader.read()
         self._check_key(file)
-        found = await self._compare(file)
+        comparison = await self._compare(file)
         started_with_it = file == loaded.file
-        if not found.outstanding and not found.is_base:
+        if not comparison.outstanding and not comparison.is_base:
             # This node's revision may be outdated until it has heard from a quorum.
-            if not (self._node.parts.membership.ready and consensus.acceptor_set.is_latest()):
+            if not self._knows_latest_revision():
                 self._schedule(PAUSE)
                 return True
             unloaded = b"" if started_with_it else encode(shared(loaded.file))
             await consensus.accept(shared(file), reloaded=consensus.state.reloaded or unloaded)
         # Without a base, the file of an earlier revision is taken to be merely outdated.
-        if not found.outstanding or (found.is_earlier and not self._reason):
-            if self._requested and local(file) != local(loaded.file):
-                self._alarm("has node-local settings that are not active")
-                return True
-            self._settle()
-            self._note(found.behind)
-            return bool(found.behind)
+        if not comparison.outstanding or (comparison.is_earlier and not self._reason):
+            return self._report_committed(file, loaded.file, comparison.behind)
         if self._requested or (started_with_it and not consensus.has_base):
-            self._alarm(f"has edits that are not committed ({few(found.outstanding, LISTED)})")
+            self._alarm(f"has edits that are not committed ({few(comparison.outstanding, LISTED)})")
             if started_with_it and self._is_due() and await self._all_restarted(file):
                 await self._attempt(shared(file))
         return True
+
+    def _knows_latest_revision(self) -> bool:
+        return self._node.parts.membership.ready and self._consensus.acceptor_set.is_latest()
+
+    async def _accept_invitation(self, loaded: ActiveConfig) -> None:
+        """Make the file of an invitation the base, because it has no edits."""
+        is_invitation = loaded.invalid is None and "cluster" not in loaded.file
+        if is_invitation and not self._consensus.has_base:
+            await self._consensus.accept(shared(loaded.file))
+
+    def _report_committed(self, file: Values, active: Values, behind: list[str]) -> bool:
+        """Report on a file without outstanding edits; return whether to check again."""
+        if self._requested and local(file) != local(active):
+            self._alarm("has node-local settings that are not active")
+            return True
+        self._settle()
+        self._note(behind)
+        return bool(behind)
 
     async def _compare(self, file: Values) -> Comparison:
         """Compare a file with the base and the revision, unless none of them has changed."""
@@ -250,8 +276,10 @@ class FileWatch:
         answers = {} if self._not_restarted() else await self._consensus.poll(present)
         if self._consensus.number:
             return
-        others = {id: one for id, one in answers.items() if one.pending != reloader.pending}
-        waiting = [id for id, one in others.items() if one.running == reloader.fingerprint]
+        differing = {
+            id: answer for id, answer in answers.items() if answer.pending != reloader.pending
+        }
+        waiting = [id for id, answer in differing.items() if answer.running == reloader.fingerprint]
         waiting = waiting or self._not_restarted()  # records may have arrived during the poll
         unseen = older_nodes.unseen(roster, reloader.shared, reloader.loaded.file, answers)
         unknown = [*filter(roster.present, unseen)]
@@ -267,7 +295,7 @@ class FileWatch:
                 # The review of a silent peer cannot ask this node either.
                 self._approved = await self._config_commands.suits_host(file)
                 self._publish()
-            together = not others and len(answers) == len(peers)
+            together = not differing and len(answers) == len(peers)
             await self._attempt(file, locally=not together)
 
     def _not_restarted(self) -> list[str]:
@@ -283,6 +311,7 @@ class FileWatch:
         self._node.parts.membership.own.amend(files=files)
 
     def _is_due(self) -> bool:
+        """Return whether the startup file is pending, and may be tried now."""
         now = self._node.parts.clock.seconds()
         return bool(self._reloader.pending) and now >= self._retry_at
 
@@ -325,12 +354,16 @@ class FileWatch:
                     return
                 await consensus.accept(file)
         except FlipError as error:
-            self._reason, self._retry_at = summary(error), self._node.parts.clock.seconds() + RETRY
+            self._reason = summary(error)
+            self._retry_at = self._node.parts.clock.seconds() + RETRY
         else:
             self._settle()
 
     def _settle(self) -> None:
-        self._requested, self._reason, self._reloader.pending = False, "", ""
+        """Note that the file is in effect, and clear its alarm."""
+        self._requested = False
+        self._reason = ""
+        self._reloader.pending = ""
         self._publish()
         self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
 
@@ -340,6 +373,7 @@ class FileWatch:
         self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
 
     def _note(self, behind: list[str]) -> None:
+        """Set the status note that lists how the file is behind the cluster, or clear it."""
         self._consensus.file_note = None
         if behind:
             self._consensus.file_note = (

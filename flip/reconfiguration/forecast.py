@@ -1,4 +1,10 @@
-"""Works out on one host what a change would mean there, without applying it."""
+"""Works out on one host what a change would mean there, without applying it.
+
+Each host that is asked to review a change calls `foresee`. That inspects the host in a thread,
+tries the health checks that have no result yet, and combines both with the node's history. The
+`Forecast` has an `Outlook` for each system: the eligibility that the node would gossip, and the
+obstacles to acquiring data points. The reviewing node runs the placement on them (`prediction.py`).
+"""
 
 from __future__ import annotations
 
@@ -11,6 +17,7 @@ from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
 from twisted.python.failure import Failure
 
 from flip.addresses.detection import vips_of
+from flip.checks.check import CheckResults
 from flip.checks.prober import Prober, is_unanswered
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
@@ -86,9 +93,11 @@ async def foresee(
     """
     before = parts.config
     after = loaded.config
-    found: Findings = await in_thread(_inspect, host, before, after)
-    failed = await _failing_checks(parts, after, found, prober)
-    unservable = [Unservable(*one[:3]) for one in found.faults]
+    findings: Findings = await in_thread(_inspect, host, before, after)
+    failed = await _failing_checks(parts, after, findings, prober)
+    unservable = [
+        Unservable(fault.system, fault.interface, fault.reason) for fault in findings.faults
+    ]
     for name in after.me.systems:
         decisive = [
             check
@@ -96,37 +105,60 @@ async def foresee(
             if (failure := failed.get((name, check)))
             and check.demotion(timed_out=failure.timed_out) is None
         ]
-        unservable += [Unservable(name, "", f"the new {one.title} fails") for one in decisive[:1]]
-    return tuple(unservable), _Forecaster(parts, loaded, found, failed).forecast()
+        if decisive:
+            unservable.append(Unservable(name, "", f"the new {decisive[0].title} fails"))
+    return tuple(unservable), _Forecaster(parts, loaded, findings, failed).forecast()
 
 
 def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
-    old, new = (detected_systems(host, one) for one in (before, after))
-    detects = any(vips_of(one.systems.values()) for one in (before, after))
-    released = {}
-    for name, (former, _) in old.items():
-        data = outdated(before.systems[name], after.systems[name] if name in new else None)
-        if name in new and former.provider and new[name][0].provider and detects:
-            data |= outdated(former, new[name][0])  # the address leaves its detected interface
-        released[name] = tuple(sorted(data))
-    systems = [system for system, _ in new.values()]
-    checks_links = any(check.kind == "link" for one in systems for check in one.checks)
-    routed = any(
-        one.addressing and one.addressing.routes_and_rules for one in after.systems.values()
-    )
-    subnets = host.subnets(()) if routed else None
+    """Collect what the forecast needs from the host; this blocks."""
+    old = _detected(host, before)
+    new = _detected(host, after)
+    released = _released(before, after, old, new)
+    systems = new.values()
+    checks_links = any(check.kind == "link" for system in systems for check in system.checks)
+    uses_provider = any(system.provider for system in systems)
+    subnets = host.subnets(()) if _has_routes(after) else None
     return Findings(
-        interface_faults(host, before, before),
-        interface_faults(host, before, after),
-        {name: data for name, data in released.items() if data},
-        host.interfaces() if checks_links else None,
-        host.address_error() if any(one.provider for one in systems) else None,
-        () if subnets is None else tuple(subnets.around(after.me.ip)),
-        _unreleasable(host, before, after),
-        host.units(with_units(after), True) if with_units(after) else Survey(),
-        new_unit_hazards(host, before, after),
+        faults_before=interface_faults(host, before, before),
+        faults=interface_faults(host, before, after),
+        outdated=released,
+        links=host.interfaces() if checks_links else None,
+        address_error=host.address_error() if uses_provider else None,
+        subnets=() if subnets is None else tuple(subnets.around(after.me.ip)),
+        unreleasable=_unreleasable(host, before, after),
+        units=host.units(with_units(after), True) if with_units(after) else Survey(),
+        hazards=new_unit_hazards(host, before, after),
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
+
+
+def _detected(host: HostAccess, config: Config) -> dict[str, System]:
+    """Return this node's systems with the interfaces that the host detects for them."""
+    return {name: system for name, (system, _) in detected_systems(host, config).items()}
+
+
+def _has_routes(config: Config) -> bool:
+    systems = config.systems.values()
+    return any(system.addressing and system.addressing.routes_and_rules for system in systems)
+
+
+def _released(
+    before: Config, after: Config, old: Mapping[str, System], new: Mapping[str, System]
+) -> dict[str, tuple[str, ...]]:
+    """Return, by system, the data points that this node releases because their settings change.
+
+    :param old: the result of `_detected` for `before`, as `new` is for `after`.
+    """
+    detects = any(vips_of(config.systems.values()) for config in (before, after))
+    released = {}
+    for name, former in old.items():
+        data = outdated(before.systems[name], after.systems[name] if name in new else None)
+        if name in new and former.provider and new[name].provider and detects:
+            data |= outdated(former, new[name])  # the address leaves its detected interface
+        if data:
+            released[name] = tuple(sorted(data))
+    return released
 
 
 def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[str]:
@@ -137,52 +169,68 @@ def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[
         if before.systems[name].exclusive and before.systems[name].runs_programs
         if name in after.systems and after.systems[name].provider is not None
     ]
-    hooks = host.search(before)[0].hooks if converted else {}
+    if not converted:
+        return frozenset()
+    hooks = host.search(before)[0].hooks
     return frozenset(name for name in converted if not hooks[name]["down"].runnable)
 
 
 async def _failing_checks(
-    parts: NodeParts, after: Config, found: Findings, prober: Prober | None
+    parts: NodeParts, after: Config, findings: Findings, prober: Prober | None
 ) -> FailedChecks:
-    """Return the checks that would fail. Those that have no result yet are run once.
-
-    A pause keeps the present state even of a changed check.
-    """
+    """Return the checks that would fail. Those that have no result yet are run once."""
     failed: dict[tuple[str, Check], _FailedCheck] = {}
     probes = []
 
-    def note(failure: Failure, key: tuple[str, Check]) -> None:
-        if failure.trap(CheckFailed, defer.TimeoutError) is defer.TimeoutError:
-            reason = f"no result within {PROBE_LIMIT:g} s"
-            failed[key] = _FailedCheck(reason, silent=True, timed_out=True)
-        else:
-            error = cast(CheckFailed, failure.value)
-            timed_out = isinstance(error, CheckTimedOut)
-            failed[key] = _FailedCheck(error.details, is_unanswered(key[1], error), timed_out)
+    def note(failure: Failure, name: str, check: Check) -> None:
+        failed[name, check] = _failed_probe(failure, check)
 
     origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
-        system = after.systems[name]
-        former = parts.config.systems.get(name)
-        paused = any(one in parts.reconciler.pauses for one in origins[name])
-        frozen = parts.health.inherited(system, origins[name]) if paused else {}
-        results = {_probe(former, one): result for one, result in parts.health.results(name)}
-        for check in system.checks:
-            known = results.get(_probe(system, check))
-            if check in frozen and check.pausable:
-                known = frozen[check]
-            if known is not None and known.fit is not None:
-                if not known.fit or known.differs_since is not None:  # or about to fail
-                    failed[name, check] = _FailedCheck(known.reason, known.silent, known.timed_out)
-            elif check.kind == "link" and found.links is not None:
-                if (problem := found.links.get(check.target, MISSING)) in (MISSING, DOWN):
+        for check, result in _present_results(parts, after.systems[name], origins[name]):
+            if result is not None and result.fit is not None:
+                if not result.fit or result.differs_since is not None:  # or about to fail
+                    failed[name, check] = _FailedCheck(
+                        result.reason, result.silent, result.timed_out
+                    )
+            elif check.kind == "link" and findings.links is not None:
+                if (problem := findings.links.get(check.target, MISSING)) in (MISSING, DOWN):
                     failed[name, check] = _FailedCheck(f"interface {check.target} {problem}")
             elif prober is not None:
                 probe = maybeDeferred(prober.probe, name, check.name)
                 probe.addTimeout(PROBE_LIMIT, parts.clock)
-                probes.append(probe.addErrback(note, (name, check)))
+                probes.append(probe.addErrback(note, name, check))
     await gatherResults(probes, consumeErrors=True)
     return failed
+
+
+def _present_results(
+    parts: NodeParts, system: System, origins: Sequence[str]
+) -> Iterator[tuple[Check, CheckResults | None]]:
+    """Yield each check of a changed system, with the running node's results if they still apply.
+
+    A pause keeps the present state even of a changed check.
+
+    :param origins: the systems whose history it continues.
+    """
+    former = parts.config.systems.get(system.name)
+    paused = any(origin in parts.reconciler.pauses for origin in origins)
+    frozen = parts.health.inherited(system, origins) if paused else {}
+    results = {_probe(former, check): result for check, result in parts.health.results(system.name)}
+    for check in system.checks:
+        if check in frozen and check.pausable:
+            yield check, frozen[check]
+        else:
+            yield check, results.get(_probe(system, check))
+
+
+def _failed_probe(failure: Failure, check: Check) -> _FailedCheck:
+    """Describe a check that has failed or timed out; any other failure is raised again."""
+    if failure.trap(CheckFailed, defer.TimeoutError) is defer.TimeoutError:
+        return _FailedCheck(f"no result within {PROBE_LIMIT:g} s", silent=True, timed_out=True)
+    error = cast(CheckFailed, failure.value)
+    timed_out = isinstance(error, CheckTimedOut)
+    return _FailedCheck(error.details, is_unanswered(check, error), timed_out)
 
 
 def _probe(system: System | None, check: Check) -> object:
@@ -197,7 +245,7 @@ def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str
     That is a member of the group or, for the provider, anything that determines the addresses.
     """
     before = reconciler.system
-    known = reconciler.durations.failed.get(reconciler.hooks["alive"], {})
+    failed_members = reconciler.durations.failed.get(reconciler.hooks["alive"], {})
 
     def recurs(datum: str) -> bool:
         if datum not in before.points or datum not in after.points:
@@ -206,16 +254,40 @@ def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str
             return True  # a service runs once, whatever the members
         if after.provider is not None:
             return carries_over(acquisition(before, datum), acquisition(after, datum))
-        return {*known.get(datum, before.points[datum].members)} <= {*after.points[datum].members}
+        return {*failed_members.get(datum, before.points[datum].members)} <= {
+            *after.points[datum].members
+        }
 
-    return [*filter(recurs, reconciler.failing_starts() or sorted(known))]
+    return [*filter(recurs, reconciler.failing_starts() or sorted(failed_members))]
+
+
+def _advertised(
+    state: EligibilityState, penalty: int, *, drained: bool, has_host_setting: bool
+) -> tuple[EligibilityState, int]:
+    """Return the state and penalty that a node gossips, given a drain or a harmful host setting."""
+    if drained:
+        state = max(state, EligibilityState.DRAINED)
+    if has_host_setting:
+        return max(state, ExclusionCause.SETTING.advertised), penalty + setting_penalty(state)
+    return state, penalty
+
+
+def _same_fault(first: InterfaceFault, second: InterfaceFault) -> bool:
+    """Return whether two faults are the same problem, whichever data points they affect."""
+    same_place = first.system == second.system and first.interface == second.interface
+    return same_place and first.reason == second.reason
+
+
+def _state_of(exclusion: tuple[ExclusionCause, str]) -> EligibilityState:
+    cause, _ = exclusion
+    return cause.state
 
 
 class _Forecaster:
     """Combines the findings with the node's history: drains, failback, quarantine and run times."""
 
     def __init__(
-        self, parts: NodeParts, loaded: ActiveConfig, found: Findings, failed: FailedChecks
+        self, parts: NodeParts, loaded: ActiveConfig, findings: Findings, failed: FailedChecks
     ) -> None:
         self._parts = parts
         self._reconciler = parts.reconciler
@@ -223,9 +295,9 @@ class _Forecaster:
         self._hooks = loaded.hooks
         self._missing = loaded.missing
         self._systems = {name: loaded.config.systems[name] for name in loaded.config.me.systems}
-        self._found = found
+        self._findings = findings
         self._failed = failed
-        running = {name: one.system for name, one in self._reconciler.systems.items()}
+        running = {name: reconciler.system for name, reconciler in self._reconciler.systems.items()}
         self._origins = system_origins(running, self._systems)
 
     def forecast(self) -> Forecast:
@@ -237,20 +309,20 @@ class _Forecaster:
         excluded = set(filter(self._stays_excluded, health))
         if self._parts.addresses is not None:
             excluded |= self._parts.addresses.without_route(self._systems)
-        incumbents = failback.foresee(
-            self._systems,
-            {
-                name: (state, penalty + SETTING_PENALTY * (name in excluded))
-                for name, (state, penalty, _) in health.items()
-            },
-        )
+        rankings = {
+            name: (state, penalty + SETTING_PENALTY if name in excluded else penalty)
+            for name, (state, penalty, _) in health.items()
+        }
+        incumbents = failback.foresee(self._systems, rankings)
         outlooks = {}
         for name, (state, penalty, reason) in health.items():
             system = self._systems[name]
-            own = max(state, EligibilityState.DRAINED) if name in drained else state
+            advertised_state, advertised_penalty = _advertised(
+                state, penalty, drained=name in drained, has_host_setting=name in excluded
+            )
             outlooks[name] = Outlook(
-                max(own, ExclusionCause.SETTING.advertised) if name in excluded else own,
-                penalty + setting_penalty(own) * (name in excluded),
+                advertised_state,
+                advertised_penalty,
                 reason,
                 () if failback.is_ended_by(self._config, name) else tuple(sorted(incumbents[name])),
                 (*self._interface_obstacles(name), *self._hook_obstacles(system)),
@@ -263,10 +335,10 @@ class _Forecaster:
                 outlooks[name] = Outlook(run_times=times)  # for the nodes that take over
         dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
         stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
-        return Forecast(outlooks, self._found.outdated, dormant, stuck, self._found.subnets)
+        return Forecast(outlooks, self._findings.outdated, dormant, stuck, self._findings.subnets)
 
     def _warnings(self, system: System) -> Iterator[str]:
-        yield from (text for name, text in self._found.hazards if name == system.name)
+        yield from (text for name, text in self._findings.hazards if name == system.name)
         check = system.role_check
         if check is None or system == self._parts.config.systems.get(system.name):
             return
@@ -285,14 +357,17 @@ class _Forecaster:
 
     def _stays_excluded(self, name: str) -> bool:
         """Return whether the host setting that excludes this node still matters afterwards."""
-        now = self._reconciler.eligibility.exclusions.get(Exclusion(name, ExclusionCause.SETTING))
-        return any((one.system, one.reason) == (name, now) for one in self._found.faults)
+        reason = self._reconciler.eligibility.exclusions.get(
+            Exclusion(name, ExclusionCause.SETTING)
+        )
+        return any(
+            (fault.system, fault.reason) == (name, reason) for fault in self._findings.faults
+        )
 
     def _health(self, system: System) -> tuple[EligibilityState, int, str]:
         """Return the state and the penalty for a system apart from drains and failback, and why."""
-        cause, reason = max(
-            self._exclusions(system), key=lambda one: one[0].state, default=(None, "")
-        )
+        exclusions = list(self._exclusions(system))
+        cause, reason = max(exclusions, key=_state_of, default=(None, ""))
         penalty = sum(
             check.demotion(timed_out=failure.timed_out) or 0
             for check in system.checks
@@ -301,10 +376,30 @@ class _Forecaster:
         return EligibilityState.FIT if cause is None else cause.state, penalty, reason
 
     def _exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
+        """Yield each cause that would make this node ineligible for a system, with its message."""
         name = system.name
-        for fault in self._found.faults:
+        for fault in self._findings.faults:
             if fault.system == name and fault.excludes:
                 yield ExclusionCause.LINK, fault.reason
+        yield from self._check_exclusions(system)
+        for problem in self._missing.get(name, ()):
+            yield ExclusionCause.PROGRAM, str(problem)
+        if system.fence is not None and (watchdog_problem := self._watchdog_problem(system)):
+            yield (
+                ExclusionCause.NO_WATCHDOG,
+                f"{ExclusionCause.NO_WATCHDOG.message}: {watchdog_problem}",
+            )
+        if excludes(self._findings.units, system, self._reconciler):
+            yield ExclusionCause.UNITS, self._findings.units.faults_of(system)[0].message
+        if system.provider is not None and self._findings.address_error:
+            yield ExclusionCause.KERNEL, self._findings.address_error
+        for exclusion, text in self._reconciler.eligibility.exclusions.items():
+            if self._lasts(exclusion.cause, exclusion.system, system):
+                yield exclusion.cause, text
+
+    def _check_exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
+        """Yield the exclusions that follow from health checks and from the role check."""
+        name = system.name
         for check in system.checks:
             failure = self._failed.get((name, check))
             if failure is not None and check.demotion(timed_out=failure.timed_out) is None:
@@ -312,17 +407,6 @@ class _Forecaster:
                 yield self._cause(name, check, failure), f"the {check.title} fails{details}"
             if check.role and (barred := self._reconciler.roles.foresee(self._config, name)):
                 yield ExclusionCause.BARRED, barred
-        for problem in self._missing.get(name, ()):
-            yield ExclusionCause.PROGRAM, str(problem)
-        if system.fence is not None and (why := self._watchdog_problem(system)):
-            yield ExclusionCause.NO_WATCHDOG, f"{ExclusionCause.NO_WATCHDOG.message}: {why}"
-        if excludes(self._found.units, system, self._reconciler):
-            yield ExclusionCause.UNITS, self._found.units.faults_of(system)[0].message
-        if system.provider is not None and self._found.address_error:
-            yield ExclusionCause.KERNEL, self._found.address_error
-        for one, text in self._reconciler.eligibility.exclusions.items():
-            if self._lasts(one.cause, one.system, system):
-                yield one.cause, text
 
     def _cause(self, name: str, check: Check, failure: _FailedCheck) -> ExclusionCause:
         """Return the effect of a failing check; only a silent owner keeps what it holds (R11)."""
@@ -333,8 +417,8 @@ class _Forecaster:
 
     def _watchdog_problem(self, system: System) -> str | None:
         fencing = None if self._parts.guard is None else self._parts.guard.fencing
-        known = fencing.foresee(self._config.watchdog_device, system.lease) if fencing else None
-        return self._found.watchdog_problems.get(system.name) or known
+        foreseen = fencing.foresee(self._config.watchdog_device, system.lease) if fencing else None
+        return self._findings.watchdog_problems.get(system.name) or foreseen
 
     def _lasts(self, cause: ExclusionCause, former: str, system: System) -> bool:
         """Return whether an exclusion from the system `former` applies to one after the change."""
@@ -350,15 +434,19 @@ class _Forecaster:
 
     def _interface_obstacles(self, name: str) -> Iterator[Impediment]:
         """Yield the faults of interfaces, except where the node already lives with them."""
-        for fault in self._found.faults:
+        for fault in self._findings.faults:
             if fault.system != name:
                 continue
-            existing = (one for one in self._found.faults_before if one[:3] == fault[:3])
-            unaffected = {datum for one in existing for datum in one.data} & self._held(name)
-            unaffected.difference_update(self._found.outdated.get(name, ()))
+            existing = (
+                earlier for earlier in self._findings.faults_before if _same_fault(earlier, fault)
+            )
+            unaffected = {datum for earlier in existing for datum in earlier.data} & self._held(
+                name
+            )
+            unaffected.difference_update(self._findings.outdated.get(name, ()))
             if data := tuple(datum for datum in fault.data if datum not in unaffected):
                 # A VIP that is kept without a detectable interface would not survive a restart.
-                yield from (Impediment(fault.reason, data, one) for one in {False, fault.fails})
+                yield from (Impediment(fault.reason, data, fails) for fails in {False, fault.fails})
 
     def _hook_obstacles(self, system: System) -> Iterator[Impediment]:
         """Yield the reasons to expect that `alive` fails; a program that has failed will again."""
@@ -368,7 +456,7 @@ class _Forecaster:
         if not all(self._hooks[system.name][event].runnable for event in ("alive", "down")):
             yield Impediment(ExclusionCause.PROGRAM.message, (), fails=True)
         for name, reconciler in self._reconciler.systems.items():
-            explained = any(one.system == name for one in self._found.faults_before)
+            explained = any(fault.system == name for fault in self._findings.faults_before)
             alive = self._hooks[system.name]["alive"]
             if explained or reconciler.hooks["alive"].recorded != alive.recorded:
                 continue
@@ -381,21 +469,21 @@ class _Forecaster:
         """Return the known run times of a changed system's hooks, under whichever name they ran."""
         if not system.has_timed_hooks or system == self._parts.config.systems.get(system.name):
             return {}
-        found = {}
+        times = {}
         for event in ("alive", "down"):
-            known: dict[str, float] = {}
+            by_member: dict[str, float] = {}
             hook = self._hooks.get(system.name, {}).get(event)
-            for one in self._reconciler.systems.values():
-                same = hook is not None and hook.recorded == one.hooks[event].recorded
-                if same or getattr(one.system, event) == getattr(system, event):
-                    known |= one.durations.known(one.hooks[event], event)
-            if known:
-                least = min(known.values())  # for resources that the hook has not seen here
-                found[event] = {
-                    point.id: sum(known.get(member, least) for member in point.members)
+            for reconciler in self._reconciler.systems.values():
+                same = hook is not None and hook.recorded == reconciler.hooks[event].recorded
+                if same or getattr(reconciler.system, event) == getattr(system, event):
+                    by_member |= reconciler.durations.known(reconciler.hooks[event], event)
+            if by_member:
+                least = min(by_member.values())  # for resources that the hook has not seen here
+                times[event] = {
+                    point.id: sum(by_member.get(member, least) for member in point.members)
                     for point in system.points.values()
                 }
-        return found
+        return times
 
     def _held(self, name: str) -> set[str]:
         reconciler = self._reconciler.systems.get(name)
@@ -406,12 +494,12 @@ class _Forecaster:
         """Return whether `down` is failing for a resource that may be active."""
         holdings = self._reconciler.systems[name].holdings.values()
         failing = any(holding.recorded and holding.failed_event == "down" for holding in holdings)
-        return failing or name in self._found.unreleasable
+        return failing or name in self._findings.unreleasable
 
     def _dormant(self, name: str) -> Iterator[str]:
         """Yield the claimed data points that cannot be reached, or whose acquisition fails."""
-        faults = (one for one in self._found.faults_before if one.system == name)
-        unreachable = {datum for one in faults if one.unreachable for datum in one.data}
+        faults = (fault for fault in self._findings.faults_before if fault.system == name)
+        unreachable = {datum for fault in faults if fault.unreachable for datum in fault.data}
         for datum, holding in self._reconciler.systems[name].holdings.items():
             failing = holding.error is not None and holding.phase is not Phase.HELD
             if holding.phase is not None and (failing or datum in unreachable):

@@ -23,12 +23,13 @@ from flip.units.findings import Survey
 
 ADDRESS_HOOK = "ip_up"
 UNDETECTED = "/"  # stands for an interface that is not known; no real one has this name
-MISSING, DOWN = "does not exist", "is down"  # the latter is a result of `HostAccess.interfaces`
+MISSING = "does not exist"
+DOWN = "is down"  # a result of `HostAccess.interfaces`
 
 
 def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
     """Return the reasons why this node and its peers could not reach each other."""
-    found = [*_listening(host, before, after)]
+    issues = [*_listening(host, before, after)]
     for id, server in after.servers.items():
         old = before.servers.get(id)
         if id == after.id or old is None or old.ip == server.ip:
@@ -38,11 +39,12 @@ def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
             error = "a loopback address"
         if error is not None:
             message = f"this host cannot send to {server.ip} ({error})"
-            found.append(ValidationIssue(("servers", id, "ip"), message))
-    return [str(one.problem) for one in found]
+            issues.append(ValidationIssue(("servers", id, "ip"), message))
+    return [str(issue.problem) for issue in issues]
 
 
 def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[ValidationIssue]:
+    """Yield the reason why this node could not listen at its new address or port, if any."""
     old = before.me
     new = after.me
     # Behind NAT the host never had the address, so nothing can be concluded from it.
@@ -63,12 +65,12 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
 
 def unreachable_bind(config: Config, has_address: Callable[[str], bool]) -> str | None:
     """Return why the peers could not reach a node at its `bind` address, or None."""
-    own = ip_address(config.me.ip)
+    advertised = ip_address(config.me.ip)
     bind = ip_address(config.bind or config.me.ip)
-    if bind.is_unspecified or bind == own:
+    if bind.is_unspecified or bind == advertised:
         return None
-    if has_address(config.me.ip) or (bind.is_loopback and not own.is_loopback):  # else, NAT
-        return f"peers send to {own}, so they could not reach this node on {bind}"
+    if has_address(config.me.ip) or (bind.is_loopback and not advertised.is_loopback):  # else, NAT
+        return f"peers send to {advertised}, so they could not reach this node on {bind}"
     return None
 
 
@@ -79,8 +81,8 @@ def unusable_routes(host: HostAccess, before: Config, after: Config) -> list[str
         return [*unknown_tables(config, host.has_table), *unknown_sources(config, host.has_address)]
 
     # An existing problem has its alarm, and must not block unrelated changes.
-    known = {one.message for one in issues(before)}
-    return [str(one.problem) for one in issues(after) if one.message not in known]
+    existing = {issue.message for issue in issues(before)}
+    return [str(issue.problem) for issue in issues(after) if issue.message not in existing]
 
 
 def with_units(config: Config) -> list[System]:
@@ -91,11 +93,11 @@ def with_units(config: Config) -> list[System]:
 def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]:
     """Return why this host cannot run the units that a change gives to its node."""
     # An existing problem has its alarm, and must not block unrelated changes.
-    known = {unit for system in with_units(before) for unit in system.units}
+    existing = {unit for system in with_units(before) for unit in system.units}
     added = [
         replace(system, units=units)
         for system in with_units(after)
-        if (units := tuple(unit for unit in system.units if unit not in known))
+        if (units := tuple(unit for unit in system.units if unit not in existing))
     ]
     survey = host.units(added, True) if added else Survey()
     return [
@@ -111,12 +113,12 @@ def unsafe_fences(host: HostAccess, before: Config, after: Config) -> list[Valid
     if not short:
         return []
     # An existing problem has its alarm, and must not block unrelated changes.
-    known = before.fenced_leases if before.watchdog_device == after.watchdog_device else {}
+    existing = before.fenced_leases if before.watchdog_device == after.watchdog_device else {}
     origins = system_origins(before.systems, after.systems)
     return [
         ValidationIssue(("cluster", "system", name, "lease"), f"too short, because {reason}")
         for name, reason in short.items()
-        if after.fenced_leases[name] not in map(known.get, (name, *origins[name]))
+        if after.fenced_leases[name] not in map(existing.get, (name, *origins[name]))
     ]
 
 
@@ -124,9 +126,9 @@ def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tu
     """Return the warnings about units that a change brings to this host, each with its system."""
     old = with_units(before)
     new = with_units(after)
-    found = host.unit_hazards(new) if new and new != old else []
-    known = {text for _, text in host.unit_hazards(old)} if old and found else ()
-    return [(name, text) for name, text in found if text not in known]
+    hazards = host.unit_hazards(new) if new and new != old else []
+    existing = {text for _, text in host.unit_hazards(old)} if old and hazards else ()
+    return [(name, text) for name, text in hazards if text not in existing]
 
 
 class InterfaceFault(NamedTuple):
@@ -153,31 +155,41 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
     links = host.interfaces() if after.me.systems else None
     if links is None:
         return []
-    found = []
+    faults = []
     detected = detected_systems(host, after)
     for name, (system, undetected) in detected.items():
         former = before.systems.get(name)
         if undetected is not None:
-            data = tuple(one.id for one in without_interface(system))
-            found.append(InterfaceFault(name, "", undetected, data, fails=True, excludes=True))
+            data = tuple(point.id for point in without_interface(system))
+            faults.append(InterfaceFault(name, "", undetected, data, fails=True, excludes=True))
         # For other hooks, `interface` is a device only if its present value is one.
-        if sets_addresses(system) or (
-            former is not None and any(one in links for one in interfaces_of(former))
-        ):
-            found += _link_faults(system, interfaces_of(after.systems[name]), links)
-        for route in system.addressing.routes_and_rules if system.addressing is not None else ():
-            device = route.words.get("dev")
-            if device and device not in links:
-                reason = f"a route's interface {shown(device)} {MISSING}"
-                found.append(InterfaceFault(name, "", reason, system.data))
-    return [*found, *rejections(host, before, after, [system for system, _ in detected.values()])]
+        names_devices = former is not None and any(link in links for link in interfaces_of(former))
+        if sets_addresses(system) or names_devices:
+            faults += _link_faults(system, interfaces_of(after.systems[name]), links)
+        faults += _route_faults(system, links)
+    return [*faults, *rejections(host, before, after, [system for system, _ in detected.values()])]
+
+
+def _route_faults(system: System, links: Collection[str]) -> Iterator[InterfaceFault]:
+    """Yield a fault for each route whose interface the host lacks."""
+    if system.addressing is None:
+        return
+    for route in system.addressing.routes_and_rules:
+        device = route.words.get("dev")
+        if device and device not in links:
+            reason = f"a route's interface {shown(device)} {MISSING}"
+            yield InterfaceFault(system.name, "", reason, system.data)
 
 
 def rejections(
     host: HostAccess, before: Config, after: Config, systems: Iterable[System]
 ) -> Iterator[InterfaceFault]:
     """Yield the data points with an address that the kernel would reject, or not answer for."""
-    additions = [(system.name, *one) for system in systems for one in _additions(system)]
+    additions = [
+        (system.name, datum, addition)
+        for system in systems
+        for datum, addition in _additions(system)
+    ]
     if not additions:
         return
     former = (before.systems[name] for name in before.me.systems)
@@ -193,9 +205,12 @@ def rejections(
 
 def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
     """Yield the addresses that a system adds, each with its data point."""
-    for point in system.points.values() if sets_addresses(system) else ():
+    if not sets_addresses(system):
+        return
+    for point in system.points.values():
         config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
-        config |= {} if system.provider else {"virtual_mac": False}
+        if not system.provider:
+            config["virtual_mac"] = False
         with suppress(HookFailed):  # the data of the bundled hook are not validated
             additions = assignment(point.members, as_json(config)).additions(None, None, None)
             yield from ((point.id, addition) for addition in additions)
@@ -204,11 +219,16 @@ def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
 def _link_faults(
     system: System, named: Collection[str], links: Mapping[str, str | None]
 ) -> Iterator[InterfaceFault]:
+    """Yield a fault for each interface of a system that is missing or unusable.
+
+    :param named: the interfaces that the configuration names; the others were detected.
+    :param links: the problem of each interface of the host, or None if it has none.
+    """
     for name in interfaces_of(system):
         if (problem := links.get(name, MISSING)) is None:
             continue
         points = system.points.values()
-        data = tuple(one.id for one in points if interface_of(one.config) == name)
+        data = tuple(point.id for point in points if interface_of(point.config) == name)
         # The master device of a port answers for its IPv4 addresses.
         dead = problem in (MISSING, DOWN) or name in interfaces(system, version=6)
         tolerated = problem == DOWN and is_unwatched(system, name)
@@ -232,8 +252,8 @@ def detected_systems(host: HostAccess, config: Config) -> dict[str, tuple[System
         return {system.name: (system, None) for system in systems}
     detections = ((system, detect(system, subnets)) for system in systems)
     return {
-        system.name: (with_interfaces(system, found.interfaces), found.problem)
-        for system, found in detections
+        system.name: (with_interfaces(system, detection.interfaces), detection.problem)
+        for system, detection in detections
     }
 
 

@@ -1,4 +1,8 @@
-"""The node's side of ``flip move``: commits a move, and reports its progress."""
+"""The node's side of ``flip move``: commits a move, and reports its progress.
+
+A move is a change of the configuration (`move_edit.py`) that is reviewed and committed like any
+other. The command then polls `progress` until the target serves the data points.
+"""
 
 from __future__ import annotations
 
@@ -95,67 +99,75 @@ class MoveCommand:
 
     async def _commit(self, name: str, within: str | None, target: str, dry: bool) -> Answer:
         for _ in range(ATTEMPTS):
-            now = self._changes.predecessor()
-            what = await self._in_thread(_selected, now, name, within)
-            if target in now.wanted and target not in now.members:
+            current = self._changes.predecessor()
+            selection = await self._in_thread(_selected, current, name, within)
+            if target in current.wanted and target not in current.members:
                 raise CannotMove(f"{target} has not joined yet. Start flip there first.")
-            eligible = self._candidates(what, target)
-            failback = _failback(self._node.parts, what.system, target)
-            move = await self._in_thread(edit, self._node.parts.config, now, what, target, eligible)
+            eligible = self._candidates(selection, target)
+            failback = _failback(self._node.parts, selection.system, target)
+            move = await self._in_thread(
+                edit, self._node.parts.config, current, selection, target, eligible
+            )
             answer = await self._changes.submit(
                 lambda _, file=move.file: file,  # type: ignore[misc]
-                now.files[-1],
+                current.files[-1],
                 dry=dry,
                 move=True,
-                vet=partial(self._vet, what, target, eligible, failback),
+                vet=partial(self._vet, selection, target, eligible, failback),
                 failback=failback,
             )
             if answer["outcome"] != OVERTAKEN:
                 break
         roles = self._node.parts.reconciler.roles
-        if what.system in roles.states and answer["outcome"] in (*COMMITTED, NOT_ASKED):
-            answer["doubts"] = [*answer.get("doubts", ()), APPOINTS.format(what.system, target)]
+        if selection.system in roles.states and answer["outcome"] in (*COMMITTED, NOT_ASKED):
+            answer["doubts"] = [
+                *answer.get("doubts", ()),
+                APPOINTS.format(selection.system, target),
+            ]
             if not dry:
-                roles.appoint(what.system, target)
-        role = what.system in roles.states
+                roles.appoint(selection.system, target)
+        role = selection.system in roles.states
         details = {"pinned": move.pinned, "role": role, "failback": failback is not None}
-        return {**answer, **what._asdict(), **details}
+        return {**answer, **selection._asdict(), **details}
 
-    def _candidates(self, what: Selection, target: str) -> frozenset[str]:
+    def _candidates(self, selection: Selection, target: str) -> frozenset[str]:
         """Return the nodes among which the data points are placed, if `target` can serve."""
         parts = self._node.parts
         if parts.config.revision != self._changes.consensus.number:
             raise CannotMove("This node does not run the latest revision; use a different node.")
         if not parts.membership.ready:
             raise CannotMove("This node has no quorum or is not ready; see 'flip status'.")
-        if (why := obstacle(parts, what.system, target)) is not None:
-            raise CannotMove(why)
-        if parts.config.systems[what.system].role_check:
+        if (reason := obstacle(parts, selection.system, target)) is not None:
+            raise CannotMove(reason)
+        if parts.config.systems[selection.system].role_check:
             return frozenset({target})  # once it is appointed
-        return parts.reconciler.cluster_view.candidates(what.system).servers
+        return parts.reconciler.cluster_view.candidates(selection.system).servers
 
     def _vet(
         self,
-        what: Selection,
+        selection: Selection,
         target: str,
         eligible: frozenset[str],
         failback: ManualFailback | None,
         review: Answer,
     ) -> None:
         """Refuse a move that the hosts' review does not bear out."""
-        present = self._candidates(what, target), _failback(self._node.parts, what.system, target)
+        present = (
+            self._candidates(selection, target),
+            _failback(self._node.parts, selection.system, target),
+        )
         if present != (eligible, failback):
             raise CannotMove("The eligible nodes have just changed; run the command again.")
         if review["refusals"]:
             raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
-        if self._node.parts.config.systems[what.system].role_check:
+        if self._node.parts.config.systems[selection.system].role_check:
             return  # the appointment moves it, which is not part of the reviewed change
-        if what.system in review["uncertain"]:
+        if selection.system in review["uncertain"]:
             return  # for example, the target has failed before, and may have been repaired
-        moves = (one for one in review["moves"] if one["system"] == what.system)
-        arriving = {one["datum"] for one in moves if one["target"] == target}
-        claims = _claims(self._node.parts, what, target)
-        if missing := [id for id in what.data if id not in arriving and id not in claims]:
+        moves = (move for move in review["moves"] if move["system"] == selection.system)
+        arriving = {move["datum"] for move in moves if move["target"] == target}
+        claims = _claims(self._node.parts, selection, target)
+        if missing := [id for id in selection.data if id not in arriving and id not in claims]:
             raise CannotMove(
                 f"{target} predicts that it cannot acquire {few(missing)}. Run 'flip check' and"
                 " 'flip status' there."
@@ -168,28 +180,28 @@ class MoveCommand:
         """
         data = request.get("data")
         revision = request.get("revision")
-        if not isinstance(data, list) or not all(isinstance(one, str) for one in data):
+        if not isinstance(data, list) or not all(isinstance(datum, str) for datum in data):
             raise BadRequest(f"data must be a list of strings, not {data!r}.")
         if not isinstance(revision, int):
             raise BadRequest(f"revision must be a number, not {revision!r}.")
         if not isinstance(waited := request.get("waited", 0), int | float):
             raise BadRequest(f"waited must be a number, not {waited!r}.")
-        what = Selection(_text(request, "system"), tuple(data))
+        selection = Selection(_text(request, "system"), tuple(data))
         node = self._node.parts
         target = _text(request, "target")
         since = node.clock.seconds() - waited if "waited" in request else -math.inf
-        state, text = progress(node, what, target, revision, waited, since)
-        system = node.config.systems.get(what.system)
+        state, text = progress(node, selection, target, revision, waited, since)
+        system = node.config.systems.get(selection.system)
         return {
             "state": state,
             "text": text,
-            "steps": _handover(node, what, target, -math.inf).steps,
+            "steps": _handover(node, selection, target, -math.inf).steps,
             "allowance": 0.0 if system is None else step_allowance(system),
         }
 
 
-def _selected(now: Revision, name: str, within: str | None) -> Selection:
-    return select(layout(now.cluster_settings()).systems, name, within, now.wanted)
+def _selected(current: Revision, name: str, within: str | None) -> Selection:
+    return select(layout(current.cluster_settings()).systems, name, within, current.wanted)
 
 
 def _text(request: Mapping[str, Any], name: str) -> str:
@@ -220,30 +232,46 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
         return f"{prefix} it {absence or 'is down'}. {wait}."
     if not begun and target in view.ranks.behind():
         return f"{prefix} {OUTDATED}."
-    parts = config.systems[system].started_parts
     if config.systems[system].role_check:
-        why = _role_obstacle(member.record, system, parts)
-        return why and f"{prefix} {why}."
-    state = states[target]
+        reason = _role_obstacle(member.record, system, config.systems[system].started_parts)
+    else:
+        reason = _eligibility_obstacle(
+            node, system, target, member.record, states[target], begun=begun
+        )
+    return None if reason is None else f"{prefix} {reason}."
+
+
+def _eligibility_obstacle(
+    node: NodeParts,
+    system: str,
+    target: str,
+    record: Record,
+    state: EligibilityState,
+    *,
+    begun: bool,
+) -> str | None:
+    """Return why a present node is no candidate and cannot become one by a failback; else None."""
+    view = node.reconciler.cluster_view
     chosen = view.candidates(system).servers
-    if state <= EligibilityState.RETURNED and target in chosen:
+    is_healthy = state <= EligibilityState.RETURNED
+    if is_healthy and target in chosen:
         return None
     penalty = view.penalty(target, system)
     demoted = any(view.penalty(id, system) < penalty for id in chosen)
-    if state is EligibilityState.RETURNED and not demoted:
+    if state is EligibilityState.RETURNED and not demoted:  # it only waits for failback
         if not begun:
-            why = _failback_obstacle(node, system, target)
-            return why and f"{prefix} {why}."
-        if is_failing_back(config, member.record, system):
+            return _failback_obstacle(node, system, target)
+        if is_failing_back(node.config, record, system):
             return None
-    elif state <= EligibilityState.RETURNED:
+    elif is_healthy:
         return (
-            f"{prefix} a failing health check demotes it by a penalty of"
-            f" {penalty}. 'flip status' on that node names the check."
+            f"a failing health check demotes it by a penalty of {penalty}."
+            " 'flip status' on that node names the check"
         )
-    cause = exclusion_cause(member.record, system)
-    why = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.describe(parts)
-    return f"{prefix} {REMEDIES.get(cause, REMEDY).format(system=system, why=why)}."
+    cause = exclusion_cause(record, system)
+    parts = node.config.systems[system].started_parts
+    description = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.describe(parts)
+    return REMEDIES.get(cause, REMEDY).format(system=system, why=description)
 
 
 def _failback(node: NodeParts, system: str, target: str) -> ManualFailback | None:
@@ -293,26 +321,41 @@ def progress(
 
     :param since: the time after which the target must have responded.
     """
-    config = node.config
-    name = what.system
-    if config.revision < revision:
-        problem = node.consensus and node.consensus.problem
+    if node.config.revision < revision:
+        problem = None if node.consensus is None else node.consensus.problem
         return (FAILED, problem) if problem else (MOVING, "this node is activating the revision")
     if not node.membership.ready:
         return UNKNOWN, "this node has no quorum or is not ready, and cannot follow the move"
-    homes = owners(config, name) if name in config.systems else {}
-    if any(homes.get(datum) != target for datum in what.data):
-        return FAILED, "A later change of the configuration has replaced it."
-    if (why := obstacle(node, name, target, begun=True)) is not None:
-        return FAILED, why
+    if (reason := _why_failed(node, what, target, revision, waited)) is not None:
+        return FAILED, reason
+    return _describe_stage(node, what, target, _handover(node, what, target, since), waited)
+
+
+def _why_failed(
+    node: NodeParts, selection: Selection, target: str, revision: int, waited: float
+) -> str | None:
+    """Return why a committed move can no longer reach its target, or None if it can."""
+    name = selection.system
+    default_owners = owners(node.config, name) if name in node.config.systems else {}
+    if any(default_owners.get(datum) != target for datum in selection.data):
+        return "A later change of the configuration has replaced it."
+    if (reason := obstacle(node, name, target, begun=True)) is not None:
+        return reason
     record = node.membership.roster[target].record
+    # A record has the number of its active revision plus one.
     late = waited > ROLLOUT and record is not None and record.revision <= revision
     if late and target in node.reconciler.cluster_view.ranks.behind():
-        return FAILED, f"{target} cannot serve {name}: {OUTDATED}."
+        return f"{target} cannot serve {name}: {OUTDATED}."
     role = node.reconciler.roles.states.get(name)
     if role is not None and role.term.owner not in ("", target):
-        return FAILED, f"{role.term.owner} has become the primary meanwhile."
-    handover = _handover(node, what, target, since)
+        return f"{role.term.owner} has become the primary meanwhile."
+    return None
+
+
+def _describe_stage(
+    node: NodeParts, selection: Selection, target: str, handover: HandoverProgress, waited: float
+) -> tuple[str, str]:
+    """Return the state and the description for the stage that a handover has reached."""
     match handover.stage:
         case HandoverStage.RELEASE_FAILING:
             former = next(iter(handover.failing_releases))
@@ -320,35 +363,40 @@ def progress(
         case HandoverStage.RELEASING:
             return MOVING, f"waiting for {next(iter(handover.unreleased))} to release it"
         case HandoverStage.CONFLICT:
-            blocked = few(data_of(handover.conflicts[target]))
-            if waited <= CONFLICT_GRACE:
-                return MOVING, f"a different host answers for {blocked}"
-            return FAILED, f"A different host answers for {blocked}; see 'flip status' on {target}."
+            return _describe_conflict(handover, target, waited)
         case HandoverStage.START_FAILING:
             return MOVING, f"{target} has failed to start it, and is retrying"
         case HandoverStage.UNANSWERED:
             return MOVING, f"{target} holds it, but peers get no ARP or neighbour reply"
-        case HandoverStage.ACQUIRING if _claims(node, what, target):
-            return MOVING, f"{target} is acquiring it"
         case HandoverStage.ACQUIRING:
-            return MOVING, f"waiting for {target} to claim it"
+            claimed = _claims(node, selection, target)
+            text = f"{target} is acquiring it" if claimed else f"waiting for {target} to claim it"
+            return MOVING, text
         case HandoverStage.CONFIRMING:
             return MOVING, f"waiting for {handover.pending.awaited_confirmation}"
         case HandoverStage.SERVED:
             return SERVED, f"served by {target}{pause_caveat(node, [target])}"
 
 
-def _handover(node: NodeParts, what: Selection, target: str, since: float) -> HandoverProgress:
+def _describe_conflict(handover: HandoverProgress, target: str, waited: float) -> tuple[str, str]:
+    """Describe an address conflict, which fails the move once it outlasts `CONFLICT_GRACE`."""
+    blocked = few(data_of(handover.conflicts[target]))
+    if waited <= CONFLICT_GRACE:
+        return MOVING, f"a different host answers for {blocked}"
+    return FAILED, f"A different host answers for {blocked}; see 'flip status' on {target}."
+
+
+def _handover(node: NodeParts, selection: Selection, target: str, since: float) -> HandoverProgress:
     """Judge the handover from the system's other nodes, as far as they are present."""
     config = node.config
-    servers = config.servers_of(what.system) if what.system in config.systems else ()
+    servers = config.servers_of(selection.system) if selection.system in config.systems else ()
     former_owners = [id for id in servers if id != target and node.membership.roster.present(id)]
     owners = [target] if target in config.servers else []
-    points = [(what.system, datum) for datum in what.data]
+    points = [(selection.system, datum) for datum in selection.data]
     return judge_handover(node, points, former_owners, owners, since)
 
 
-def _claims(node: NodeParts, what: Selection, id: str) -> dict[str, Phase]:
+def _claims(node: NodeParts, selection: Selection, id: str) -> dict[str, Phase]:
     """Return a member's claims on the data points."""
-    claims = server_view(node, node.membership.roster[id]).claims.get(what.system, {})
-    return {datum: claims[datum] for datum in what.data if datum in claims}
+    claims = server_view(node, node.membership.roster[id]).claims.get(selection.system, {})
+    return {datum: claims[datum] for datum in selection.data if datum in claims}

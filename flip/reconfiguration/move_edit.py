@@ -51,41 +51,49 @@ def select(
     :raises CannotMove: the name is unknown or ambiguous, or cannot move by itself.
     """
     if within is not None:
-        if within not in systems:
-            problem = (
-                not_a_system(within) if within in nodes else f"There is no system {shown(within)}"
-            )
-            raise CannotMove(f"{problem}{suggestion(within, systems)}")
+        _require_system(within, systems, nodes)
         systems = {within: systems[within]}
-    found = [Selection(one.name, (id,)) for one in systems.values() for id in _matches(one, name)]
-    if name in systems and not (within and found):
-        found.append(Selection(name, systems[name].data))
-    if not found and name in nodes:
+    matches = [
+        Selection(system.name, (id,))
+        for system in systems.values()
+        for id in _matches(system, name)
+    ]
+    if name in systems and not (within and matches):
+        matches.append(Selection(name, systems[name].data))
+    if not matches and name in nodes:
         raise CannotMove(
             f"{not_a_system(name)} or data point. Name what to move first, and then its new owner."
             f" To move everything off {name}, run 'flip drain' there."
         )
-    if not found:
-        known = [*systems, *(id for one in systems.values() for id in one.data)]
-        raise CannotMove(f"There is no data point or system {shown(name)}{suggestion(name, known)}")
-    if len({*found}) > 1:
-        meanings = [f"{one.system}: {few(one.data, 3)}" for one in dict.fromkeys(found)]
+    if not matches:
+        names = [*systems, *(id for system in systems.values() for id in system.data)]
+        raise CannotMove(f"There is no data point or system {shown(name)}{suggestion(name, names)}")
+    if len({*matches}) > 1:
+        meanings = [f"{match.system}: {few(match.data, 3)}" for match in dict.fromkeys(matches)]
         raise CannotMove(
             f"{shown(name)} is ambiguous ({'; '.join(meanings)}). Give the ID of one data point"
             " and --system, or the name of a failover system and --system."
         )
-    _check_unit(systems[found[0].system], found[0].data)
-    return found[0]
+    _check_unit(systems[matches[0].system], matches[0].data)
+    return matches[0]
+
+
+def _require_system(name: str, systems: Mapping[str, System], nodes: Container[str]) -> None:
+    if name not in systems:
+        problem = not_a_system(name) if name in nodes else f"There is no system {shown(name)}"
+        raise CannotMove(f"{problem}{suggestion(name, systems)}")
 
 
 def _matches(system: System, name: str) -> Iterator[str]:
+    """Return the data point with this ID, or else those that have this resource as a member."""
     if name in system.points:
         return iter((name,))
     resource = resource_of(name)
-    return (one.datum for one in slots(system) if one.resource == resource)
+    return (slot.datum for slot in slots(system) if slot.resource == resource)
 
 
 def _check_unit(system: System, data: tuple[str, ...]) -> None:
+    """Raise `CannotMove` unless exactly these data points of a system can move together."""
     name = system.name
     if system.type not in ONE_OWNER:
         raise CannotMove(f"{name} is replicated, so every eligible node serves it.")
@@ -137,8 +145,10 @@ def edit(
     wanted = owners(before, name, eligible) | moved
     pinned = dict[str, str]()
     homes = owners(before, name)
-    displaced = {id: on for id, on in wanted.items() if homes[id] != on and id not in moved}
-    for round in count():
+    displaced = {
+        id: owner for id, owner in wanted.items() if homes[id] != owner and id not in moved
+    }
+    for attempt in count():
         file = _preferring(now.file, name, moved | pinned)
         after = placement(config, with_file(now, encode(now), file, move=True), name)
         placed = owners(after, name, eligible | {target})
@@ -147,11 +157,15 @@ def edit(
             break
         if pins.keys() <= {*moved, *pinned}:
             raise CannotMove("The servers of the system are changing; run the command again.")
-        pinned |= pins if round < SINGLY else displaced | pins
+        if attempt >= SINGLY:
+            pinned |= displaced
+        pinned |= pins
     return MoveEdit(file, pinned)
 
 
 def _preferring(file: Values, name: str, prefer: Mapping[str, str]) -> Values:
+    """Return the file with a `prefer` for some data points of a system."""
+
     def rewritten(written: Written) -> Written:
         id = id_of(written)
         if id not in prefer:
@@ -166,6 +180,7 @@ def _preferring(file: Values, name: str, prefer: Mapping[str, str]) -> Values:
 
 
 def _with(file: Values, name: str, **settings: Any) -> Values:
+    """Return the file with some settings of one system replaced."""
     systems = file["cluster"]["system"]
     changed = {**systems, name: {**systems[name], **settings}}
     return {**file, "cluster": {**file["cluster"], "system": changed}}

@@ -1,4 +1,17 @@
-"""Applies the reconciler's placement to the hosts' forecasts for one system; pure."""
+"""Applies the reconciler's placement to the hosts' forecasts for one system; pure.
+
+`prediction.py` calls `predict_placement` for each system. The result must match what the cluster
+then does (law L2 in docs/internals/design.md), so this module uses the reconciler's own functions
+and follows the same steps:
+
+1. Without quorum or enough lease voters, nothing is acquired.
+2. Each node gets its final *health*: the eligibility state and penalty that it would gossip.
+3. Nodes reach that health at different times, so *interim* placements may move a data point.
+4. A node that fails to acquire a data point is *quarantined*, and the placement runs again (R3).
+5. A data point is *unserved* if it has no owner, or a *defect* on each of its owners.
+
+Eligibility states and `NodeHealth` values are ordered best first, so `<` means "healthier".
+"""
 
 from __future__ import annotations
 
@@ -9,6 +22,7 @@ from typing import NamedTuple
 
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES, Placement
+from flip.config import System
 from flip.config.resources import system_origins
 from flip.guard.running import grace
 from flip.log import few
@@ -60,11 +74,11 @@ class PredictedPlacement(NamedTuple):
     @property
     def by_owner(self) -> Placement:
         """The data points of each owner."""
-        found: Placement = {}
+        placement: Placement = {}
         for datum, ids in self.owners.items():
             for id in ids:
-                found.setdefault(id, []).append(datum)
-        return found
+                placement.setdefault(id, []).append(datum)
+        return placement
 
 
 def predict_placement(
@@ -73,9 +87,9 @@ def predict_placement(
     """Return what becomes of a system of the final configuration."""
     if name in change.settled.systems:
         return _Predictor(change, forecasts, name).predict()
-    why = _listed(_absences(change, name))
+    reason = _listed(_absences(change, name))
     return PredictedPlacement(
-        {}, frozenset(), True, dict.fromkeys(change.final.systems[name].data, why)
+        {}, frozenset(), True, dict.fromkeys(change.final.systems[name].data, reason)
     )
 
 
@@ -86,21 +100,41 @@ def slow_hooks(change: Proposal, forecasts: Mapping[str, Forecast], name: str) -
     """
     system = change.final.systems[name]
     ids = change.staying(change.settled, name)
-    limit = system.hook_timeout - (grace(system.hook_timeout) if system.exclusive else 0)
-    setting = f"a hook_timeout of {system.hook_timeout * 1000:g} ms"
-    setting += f", which allows {limit:g} s in an exclusive system" if system.exclusive else ""
-    found: SlowHooks = {}
+    limit, setting = _hook_limit(system)
+    descriptions: SlowHooks = {}
     for event in ("alive", "down"):
-        outlooks = ((id, one.outlooks.get(name, Outlook())) for id, one in forecasts.items())
-        times = {id: one.run_times.get(event, {}) for id, one in outlooks}
-        slow = {datum for one in times.values() for datum, took in one.items() if took > limit}
-        for datum in filter(slow.__contains__, system.data):
-            slowest = max(one.get(datum, 0.0) for one in times.values())
+        times = _run_times(forecasts, name, event)
+        slow = {
+            datum for by_datum in times.values() for datum, took in by_datum.items() if took > limit
+        }
+        for datum in system.data:
+            if datum not in slow:
+                continue
+            slowest = max(by_datum.get(datum, 0.0) for by_datum in times.values())
             for id in ids:
                 if (took := times[id].get(datum, slowest)) > limit:
-                    why = f"the {event} hook took {took:.1f} s and would be killed by {setting}"
-                    found.setdefault((event, id), {})[datum] = why
-    return found
+                    text = f"the {event} hook took {took:.1f} s and would be killed by {setting}"
+                    descriptions.setdefault((event, id), {})[datum] = text
+    return descriptions
+
+
+def _hook_limit(system: System) -> tuple[float, str]:
+    """Return the seconds that a system's hooks may take, and a description of that limit."""
+    setting = f"a hook_timeout of {system.hook_timeout * 1000:g} ms"
+    if not system.exclusive:
+        return system.hook_timeout, setting
+    limit = system.hook_timeout - grace(system.hook_timeout)
+    return limit, f"{setting}, which allows {limit:g} s in an exclusive system"
+
+
+def _run_times(
+    forecasts: Mapping[str, Forecast], name: str, event: str
+) -> dict[str, Mapping[str, float]]:
+    """Return the known run times of one hook of a system, by node and data point."""
+    return {
+        id: forecast.outlooks.get(name, Outlook()).run_times.get(event, {})
+        for id, forecast in forecasts.items()
+    }
 
 
 class _Predictor:
@@ -113,8 +147,8 @@ class _Predictor:
         self._servers = change.settled.servers_of(name)
         self._origins: Collection[str] = (name,)  # the systems whose history it continues
         if name not in change.before.systems:
-            found = system_origins(change.before.systems, change.settled.systems)
-            self._origins = found[name] or (name,)
+            origins = system_origins(change.before.systems, change.settled.systems)
+            self._origins = origins[name] or (name,)
         self._topology = TOPOLOGIES[system.type]
         self._preferences = preferences_of(change.settled, name)
         ids = change.staying(change.settled, name)
@@ -129,8 +163,9 @@ class _Predictor:
             for datum in system.data
         }
         self._primaries = self._former_owners() if system.role_check else []
+        # By node: each obstacle, with its data points as a set; an empty set means all.
         self._obstacles = {
-            id: [(one, frozenset(one.data)) for one in outlook.obstacles]
+            id: [(obstacle, frozenset(obstacle.data)) for obstacle in outlook.obstacles]
             for id, outlook in self._outlooks.items()
         }
 
@@ -138,19 +173,23 @@ class _Predictor:
         """Return the nodes to which other primaries would defer, in order (R11)."""
         change = self._change
         records = change.records.values()
-        terms = (role_report(one, name).term for one in records for name in self._origins)
+        terms = (role_report(record, name).term for record in records for name in self._origins)
         holders = (id for datum in self._system.data for id in change.holders(self._name, datum))
         return [max(terms, default=Term()).owner, *holders]
 
     def _with_roles(self, health: Mapping[str, NodeHealth]) -> dict[str, NodeHealth]:
         """Return the health once every other primary defers to an owner that still passes."""
-        excluded = EligibilityState.EXCLUDED
-        unknown = EligibilityState.UNKNOWN
-        passing = (id for id in self._primaries if id in health and health[id].state < unknown)
+        passing = (
+            id
+            for id in self._primaries
+            if id in health and health[id].state < EligibilityState.UNKNOWN
+        )
         owner = next(passing, None)
+        if owner is None:
+            return dict(health)
         return {
-            id: one if owner in (None, id) else one._replace(state=excluded)
-            for id, one in health.items()
+            id: node if id == owner else node._replace(state=EligibilityState.EXCLUDED)
+            for id, node in health.items()
         }
 
     def predict(self) -> PredictedPlacement:
@@ -159,26 +198,39 @@ class _Predictor:
             return blocked
         health = self._with_roles(self._final_health())
         interim = [*self._interim(health)]
-        transient_moves = {one for owners in interim for one in self._displaced(owners)}
+        transient_moves = {move for owners in interim for move in self._displaced(owners)}
         certain = self._is_determined(health, moving=bool(transient_moves))
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
             transient_moves.update(self._displaced(owners))
-            certain = certain and not any(one.presumed for one in self._outlooks[id].obstacles)
+            if any(obstacle.presumed for obstacle in self._outlooks[id].obstacles):
+                certain = False  # the hook that failed may have been repaired
             health[id] = health[id]._replace(state=EligibilityState.FAILING)
             owners = self._place(health)
-        acquired = {
-            datum: tuple(id for id in ids if not self._fails(id, datum))
-            for datum, ids in owners.items()
-        }
-        reasons = ((one, self._outage(one, owners.get(one, ()), health)) for one in self._kept)
-        unserved = {datum: why for datum, why in reasons if why}
+        acquired = self._acquired(owners)
+        unserved = self._unserved(owners, health)
         if self._candidates(health).way is PlacementMode.STAY:
             vacated = self._place(health, vacant={datum for datum, _ in transient_moves})
             unserved = dict(self._stranded([*interim, vacated])) | unserved
-        # After a timeout, the node's quarantine races with the lease watchdog's longer attempts.
-        certain = certain and not (self._system.exclusive and self._slow and unserved)
+        if self._system.exclusive and self._slow and unserved:
+            # After a timeout, the quarantine races with the lease watchdog's longer attempts.
+            certain = False
         return PredictedPlacement(acquired, frozenset(transient_moves), certain, unserved)
+
+    def _acquired(self, owners: Owners) -> Owners:
+        """Return a placement without the owners whose acquisition fails."""
+        return {
+            datum: tuple(id for id in ids if not self._fails(id, datum))
+            for datum, ids in owners.items()
+        }
+
+    def _unserved(self, owners: Owners, health: Mapping[str, NodeHealth]) -> dict[str, str]:
+        """Return the data points that a placement leaves unserved, each with the reason."""
+        unserved = {}
+        for datum in self._system.data:
+            if reason := self._outage(datum, owners.get(datum, ()), health):
+                unserved[datum] = reason
+        return unserved
 
     def _is_determined(self, health: Mapping[str, NodeHealth], *, moving: bool) -> bool:
         """Return whether the final placement is independent of timing and of silent nodes.
@@ -189,80 +241,82 @@ class _Predictor:
             return False
         if untested(self._change, self._name):
             return False
-        passing = sum(one.state < EligibilityState.EXCLUDED for one in health.values())
-        if self._system.role_check and passing > 1:
+        passing = [id for id, node in health.items() if node.state < EligibilityState.EXCLUDED]
+        if self._system.role_check and len(passing) > 1:
             return False  # the first to acquire keeps it
-        vacant = not all(self._kept.values())
-        changes = [(self._gossiped(id), one) for id, one in health.items()]
+        return not self._depends_on_order(health, moving=moving)
+
+    def _depends_on_order(self, health: Mapping[str, NodeHealth], *, moving: bool) -> bool:
+        """Return whether the order in which nodes reach their new health decides an owner."""
+        vacant = not all(self._kept.values())  # some data point has to be acquired
+        changes = [(self._gossiped(id), final) for id, final in health.items()]
         if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
             racing = not self._topology.single_owner or any(old != new for old, new in changes)
-            return not (moving or (vacant and racing))
+            return moving or (vacant and racing)
         # A node that recovers defers failback only if it sees a peer serving at that moment.
-        recovers = any(
-            old.state >= EligibilityState.FAILING > new.state or old.penalty > new.penalty
-            for old, new in changes
-        )
-        return not (self._system.failback and recovers and (vacant or moving))
+        recovers = any(_recovers(old, new) for old, new in changes)
+        return bool(self._system.failback) and recovers and (vacant or moving)
 
     def _blocked(self) -> PredictedPlacement | None:
         """Return the placement if nothing could be acquired, for lack of leases or of quorum."""
         system = self._system
         if absent := missing_voters(self._change, system):
-            why = f"a majority of its voters must be running; {few(absent)} missing"
+            reason = f"a majority of its voters must be running; {few(absent)} missing"
         elif loses_quorum(self._change):
-            why = "there would be no quorum"
+            reason = "there would be no quorum"
         else:
             return None
         holds = system.on_isolation == "hold" and not system.exclusive
         owners = self._kept if holds else {}
         return PredictedPlacement(
-            owners, frozenset(), True, {one: why for one in system.data if not owners.get(one)}
+            owners,
+            frozenset(),
+            True,
+            {datum: reason for datum in system.data if not owners.get(datum)},
         )
 
     def _final_health(self) -> dict[str, NodeHealth]:
         """Return the forecast health; a node defers failback while an incumbent is as healthy."""
-        fit = EligibilityState.FIT
-        outlooks = self._outlooks
-        health = {id: NodeHealth(_state(one.state), one.penalty) for id, one in outlooks.items()}
-        step = setting_penalty(fit)
-        returned = {}
-        for id, own in health.items():
-            if not any(health[peer] <= own for peer in outlooks[id].incumbents if peer in health):
-                continue
-            if own.state is fit:
-                returned[id] = own._replace(state=EligibilityState.RETURNED)
-            elif own.penalty // step == 1:  # it would be fit without a host setting
-                returned[id] = own._replace(penalty=own.penalty + step)
-        return health | returned
+        health = {
+            id: NodeHealth(_state(outlook.state), outlook.penalty)
+            for id, outlook in self._outlooks.items()
+        }
+        waiting = {}
+        for id, node in health.items():
+            # The incumbents are the peers that serve while this node waits for failback.
+            incumbents = [peer for peer in self._outlooks[id].incumbents if peer in health]
+            if any(health[peer] <= node for peer in incumbents):
+                waiting[id] = _waiting_for_failback(node)
+        return health | waiting
 
     def _interim(self, settled: Mapping[str, NodeHealth]) -> Iterator[Owners]:
         """Yield the possible placements while the nodes reach their new health, in any order."""
         before = self._change.before
         name = self._name
-        options = []
+        options = []  # for each node, the health values that its peers may see
         for id, final in settled.items():
             states = {final, self._gossiped(id)}
             if id not in before.servers_of(name) and self._system.checks:
                 states.add(NodeHealth(EligibilityState.UNKNOWN, 0))
             options.append(states)
-        count = math.prod(map(len, options))
-        if count > ORDERS:
+        combinations = math.prod(map(len, options))
+        if combinations > ORDERS:
             yield from (dict.fromkeys(self._system.data, (id,)) for id in settled)
-        elif count > 1 and any(self._kept.values()):
-            for some in product(*options):
-                yield self._place(self._with_roles(dict(zip(settled, some, strict=True))))
+        elif combinations > 1 and any(self._kept.values()):
+            for combination in product(*options):
+                yield self._place(self._with_roles(dict(zip(settled, combination, strict=True))))
 
     def _stranded(self, interim: Iterable[Owners]) -> Iterator[tuple[str, str]]:
         """Yield the data points that may be on a broken node when the last one turns unhealthy."""
         for owners in interim:
             for datum, ids in owners.items():
-                if ids and all(defects := [self._defect(id, datum) for id in ids]):
-                    yield (
-                        datum,
-                        f"no node would be healthy, and it may stay on {ids[0]}: {defects[0]}",
-                    )
+                defects = [self._defect(id, datum) for id in ids]
+                if defects and all(defects):
+                    reason = f"no node would be healthy, and it may stay on {ids[0]}: {defects[0]}"
+                    yield datum, reason
 
     def _gossiped(self, id: str) -> NodeHealth:
+        """Return a node's present health: the worst among the systems that this one continues."""
         record = self._change.records.get(id)
         states = (
             NodeHealth(eligibility_state(record, name), penalties(record).get(name, 0))
@@ -271,11 +325,12 @@ class _Predictor:
         return max(states)
 
     def _displaced(self, owners: Owners) -> Iterator[tuple[str, str]]:
+        """Yield each data point, with its holder, that a placement takes from that holder."""
         for datum, ids in self._kept.items():
             yield from ((datum, id) for id in ids if id not in owners.get(datum, ()))
 
     def _candidates(self, health: Mapping[str, NodeHealth]) -> Candidates:
-        demotions = {id: one.penalty for id, one in health.items()}
+        demotions = {id: node.penalty for id, node in health.items()}
         return candidates(_states(health), self._system.all_unfit, demotions)
 
     def _place(self, health: Mapping[str, NodeHealth], vacant: Collection[str] = ()) -> Owners:
@@ -303,26 +358,31 @@ class _Predictor:
         return {datum: (id,) for datum, id in owners.items()}
 
     def _replicas(self, health: Mapping[str, NodeHealth], chosen: Candidates) -> Owners:
-        replicating = tuple(id for id, one in health.items() if replicates(id, *one, chosen))
+        """Return the nodes that hold or try to acquire each data point of a replicated system."""
+        replicating = tuple(
+            id for id, node in health.items() if replicates(id, node.state, node.penalty, chosen)
+        )
 
         def owners(datum: str, kept: tuple[str, ...]) -> Iterator[str]:
             # While no node is healthy, each acquires a vacant data point before it sees a claim.
             acquiring = () if chosen.way is PlacementMode.STAY else replicating
             holders = (*kept, *(id for id in acquiring if not self._fails(id, datum)))
-            for id, own in health.items():
-                peers = {one: Phase.HELD for one in holders if one != id}
-                if id in replicating or keeps_replica(own.state, chosen, peers, claimed=id in kept):
+            for id, node in health.items():
+                peers = {peer: Phase.HELD for peer in holders if peer != id}
+                if id in replicating or keeps_replica(
+                    node.state, chosen, peers, claimed=id in kept
+                ):
                     yield id
 
         return {datum: tuple(owners(datum, kept)) for datum, kept in self._kept.items()}
 
     def _quarantined(self, owners: Owners, health: Mapping[str, NodeHealth]) -> str | None:
         """Return a node that fails to acquire a data point, and leaves it to a peer (R3)."""
-        spare = [id for id, one in health.items() if one.state < EligibilityState.FAILING]
-        if len(spare) < 2 or not self._topology.single_owner:
+        able = [id for id, node in health.items() if node.state < EligibilityState.FAILING]
+        if len(able) < 2 or not self._topology.single_owner:
             return None
         failing = (id for datum, ids in owners.items() for id in ids if self._fails(id, datum))
-        return next((id for id in failing if id in spare), None)
+        return next((id for id in failing if id in able), None)
 
     def _fails(self, id: str, datum: str) -> str | None:
         """Return why a node would have to acquire a data point and could not."""
@@ -333,22 +393,33 @@ class _Predictor:
         return self._obstacle(id, datum, fails=True) or slow.get(datum)
 
     def _obstacle(self, id: str, datum: str, *, fails: bool) -> str | None:
-        for one, data in self._obstacles[id]:
-            if one.fails == fails and (not data or datum in data):
-                return one.reason
+        """Return the reason of a node's first obstacle of one kind for a data point, or None.
+
+        :param fails: true for obstacles that make the acquisition fail; false for those that leave
+            the data point held but not working.
+        """
+        for obstacle, data in self._obstacles[id]:
+            if obstacle.fails == fails and (not data or datum in data):
+                return obstacle.reason
         return None
 
     def _defect(self, id: str, datum: str) -> str | None:
         """Return why a data point would not be served if it were placed on a node."""
-        found = self._fails(id, datum) or self._obstacle(id, datum, fails=False)
-        if found or id in self._kept[datum] or not self._slow:
-            return found
-        # Before a data point enters an exclusive system, every node runs `down` for it.
-        releasing = self._kept[datum] or (self._outlooks if self._system.exclusive else ())
-        hooks = [("alive", id), *(("down", one) for one in releasing)]
-        if not self._topology.single_owner:
-            return None
-        return next(filter(None, (self._slow.get(one, {}).get(datum) for one in hooks)), None)
+        if reason := self._fails(id, datum) or self._obstacle(id, datum, fails=False):
+            return reason
+        is_handed_over = id not in self._kept[datum] and self._topology.single_owner
+        return self._killed_hook(id, datum) if is_handed_over and self._slow else None
+
+    def _killed_hook(self, id: str, datum: str) -> str | None:
+        """Describe the first hook in a data point's handover to a node that would time out."""
+        releasing: Collection[str] = self._kept[datum]
+        if not releasing and self._system.exclusive:
+            # Before a data point enters an exclusive system, every node runs `down` for it.
+            releasing = self._outlooks.keys()
+        for hook in [("alive", id), *(("down", holder) for holder in releasing)]:
+            if description := self._slow.get(hook, {}).get(datum):
+                return description
+        return None
 
     def _outage(self, datum: str, owners: tuple[str, ...], health: Mapping[str, NodeHealth]) -> str:
         """Return why no node would serve a data point; empty if one would."""
@@ -356,23 +427,48 @@ class _Predictor:
             return ""
         reasons = _absences(self._change, self._name)
         for id, outlook in self._outlooks.items():
-            unhealthy = health[id].state >= EligibilityState.FAILING
-            reasons[id] = (
-                self._defect(id, datum) or (unhealthy and outlook.reason) or "not its owner"
-            )
+            if defect := self._defect(id, datum):
+                reasons[id] = defect
+            elif health[id].state >= EligibilityState.FAILING and outlook.reason:
+                reasons[id] = outlook.reason
+            else:
+                reasons[id] = "not its owner"
         unfit = EligibilityState.UNFIT in _states(health).values()
         released = 'all_unfit is "release"; ' if unfit and self._candidates(health).releases else ""
         return released + _listed(reasons)
 
 
+def _waiting_for_failback(health: NodeHealth) -> NodeHealth:
+    """Return the health that a node gossips while it defers failback: fit becomes returned.
+
+    A node with a harmful host setting gossips "drained" instead of either. Its penalty then encodes
+    the real state, as `setting_penalty` of that state plus the smaller penalties of its checks.
+    """
+    if health.state is EligibilityState.FIT:
+        return health._replace(state=EligibilityState.RETURNED)
+    as_fit = setting_penalty(EligibilityState.FIT)
+    as_returned = setting_penalty(EligibilityState.RETURNED)
+    is_fit_without_setting = as_fit <= health.penalty < as_returned
+    if is_fit_without_setting:
+        check_penalty = health.penalty - as_fit
+        return health._replace(penalty=as_returned + check_penalty)
+    return health
+
+
+def _recovers(old: NodeHealth, new: NodeHealth) -> bool:
+    """Return whether a node becomes able to serve again, or its penalty falls."""
+    becomes_able = old.state >= EligibilityState.FAILING and new.state < EligibilityState.FAILING
+    return becomes_able or new.penalty < old.penalty
+
+
 def _state(value: int) -> EligibilityState:
     """Return an eligibility state; one from a later version counts as failing, as in gossip."""
-    known = 0 <= value < len(EligibilityState)
-    return EligibilityState(value) if known else EligibilityState.FAILING
+    is_known = 0 <= value < len(EligibilityState)
+    return EligibilityState(value) if is_known else EligibilityState.FAILING
 
 
 def _states(health: Mapping[str, NodeHealth]) -> dict[str, EligibilityState]:
-    return {id: one.state for id, one in health.items()}
+    return {id: node.state for id, node in health.items()}
 
 
 def _absences(change: Proposal, name: str) -> dict[str, str]:
@@ -388,4 +484,4 @@ def _listed(reasons: Mapping[str, str]) -> str:
     grouped: dict[str, list[str]] = {}
     for id, reason in reasons.items():
         grouped.setdefault(reason, []).append(id)
-    return "; ".join(f"{few(ids, LISTED)}: {why}" for why, ids in [*grouped.items()][:LISTED])
+    return "; ".join(f"{few(ids, LISTED)}: {shared}" for shared, ids in [*grouped.items()][:LISTED])

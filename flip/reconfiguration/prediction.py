@@ -22,6 +22,7 @@ from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untes
 from flip.reconfiguration.inspection import sets_addresses
 from flip.reconfiguration.predicted_placement import (
     PredictedPlacement,
+    SlowHooks,
     predict_placement,
     slow_hooks,
 )
@@ -86,6 +87,7 @@ def predict(change: Proposal) -> Prediction:
 def _releases(
     change: Proposal, forecasts: Forecasts, placements: Mapping[str, PredictedPlacement], held: Plan
 ) -> Iterator[PredictedRelease]:
+    """Yield each data point that a present holder would release, even if only in passing."""
     owners = cache(partial(_owners_by_resource, change, placements))
     for name, by_owner in held.items():
         placement = placements.get(name)
@@ -112,25 +114,28 @@ def _releases(
 def _owners_by_resource(
     change: Proposal, placements: Mapping[str, PredictedPlacement]
 ) -> dict[str, set[str]]:
-    found: dict[str, set[str]] = {}
+    """Return the nodes that would serve each configured resource, in whichever system."""
+    owners: dict[str, set[str]] = {}
     for name, system in change.final.systems.items():
-        for one in linked_slots(system):
-            found.setdefault(one.resource, set()).update(placements[name].serving(one.datum))
-    return found
+        for slot in linked_slots(system):
+            owners.setdefault(slot.resource, set()).update(placements[name].serving(slot.datum))
+    return owners
 
 
 def _outcome(id: str, resources: list[str], owners: Callable[[], Mapping[str, set[str]]]) -> str:
-    remaining = [owners()[one] for one in resources if one in owners()]
+    """Return `PredictedRelease.then` for resources that a node releases."""
+    remaining = [owners()[resource] for resource in resources if resource in owners()]
     if not remaining:
         return "removed"
     if not all(remaining):
         return "unserved"
-    return "reacquired" if all(id in one for one in remaining) else "moved"
+    return "reacquired" if all(id in nodes for nodes in remaining) else "moved"
 
 
 def _outages(
     change: Proposal, forecasts: Forecasts, placements: Mapping[str, PredictedPlacement]
 ) -> Iterator[str]:
+    """Yield a description of the data points that are served now, and would not be."""
     if not any(placement.unserved for placement in placements.values()):
         return
     served = {*_served(change, forecasts)}
@@ -139,11 +144,13 @@ def _outages(
     grouped: dict[tuple[str, str], dict[str, None]] = {}
     for name, system in change.final.systems.items():
         unserved = placements[name].unserved
-        for resource, _, datum in linked_slots(system) if unserved else ():
+        if not unserved:
+            continue
+        for resource, _, datum in linked_slots(system):
             if datum in unserved and (resource in ownerless or (resource, name) in served):
                 grouped.setdefault((name, unserved[datum]), {})[datum] = None
-    for (name, why), data in grouped.items():
-        yield f"{name}: no node could serve {few([*data], LISTED)} ({why})"
+    for (name, reason), data in grouped.items():
+        yield f"{name}: no node could serve {few([*data], LISTED)} ({reason})"
 
 
 def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]:
@@ -158,16 +165,17 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
             claims = change.held.get((name, datum), {})
             working = {id for id in staying if datum not in dormant[id]}
             held = any(claims.get(id) is Phase.HELD for id in working)
-            if held or (able and len(working) == len(staying)):
+            about_to_be_held = able and len(working) == len(staying)
+            if held or about_to_be_held:
                 yield resource, name
 
 
 def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) -> Iterator[str]:
     """Yield a warning for each node that must release data points while its `down` hook fails."""
     grouped: dict[tuple[str, str], list[str]] = {}
-    for one in releases:
-        if one.system in forecasts[one.node].stuck:
-            grouped.setdefault((one.system, one.node), []).append(one.datum)
+    for release in releases:
+        if release.system in forecasts[release.node].stuck:
+            grouped.setdefault((release.system, release.node), []).append(release.datum)
     for (name, id), data in grouped.items():
         yield (
             f"{name}: the down hook is failing on {id}, so {few(data, LISTED)} may be unserved"
@@ -182,57 +190,115 @@ def _adopts_unknown_addresses(before: System, after: System) -> bool:
 
 
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
-    if objecting := [id for id in change.present if objects(change, id)]:
+    """Yield the effects that an operator should know of, but that do not refuse the change."""
+    objecting = [id for id in change.present if objects(change, id)]
+    if objecting:
         yield f"{few(objecting)} {OBJECTING}, so the preview assumes that nothing can start there"
-    followers = {name: one for name, one in change.before.systems.items() if one.role_check}
-    followed = system_origins(followers, change.final.systems) if followers else {}
+    lose_role_check = _losing_role_check(change)
     for name, system in change.final.systems.items():
-        if followed.get(name) and not system.role_check:
+        if name in lose_role_check:
             yield f"{name}: without its role check, a standby or a stale primary can serve it"
-        hosts: dict[str, list[str]] = {}  # by hazard
-        for id in change.staying(change.settled, name):
-            outlook = forecasts[id].outlooks[name]
-            answer = change.answers.get(id)
-            for text in outlook.warnings:
-                hosts.setdefault(text, []).append(id)
-            state = eligibility_state(change.records.get(id), name)
-            known = answer is not None and any(one.system == name for one in answer.unservable)
-            if (
-                outlook.state >= EligibilityState.FAILING > state
-                and not known
-                and id not in objecting
-            ):
-                yield f"{id} would be ineligible for {name}: {outlook.reason}"
-            if outlook.undrained:
-                yield (
-                    f"{id} is drained for {few(outlook.undrained, LISTED)}, but could serve those"
-                    f" resources again as part of {name}; drain {name} there to prevent that"
-                )
-        yield from (f"{name}: on {few(ids)}, {text}" for text, ids in hosts.items())
-        if older := [id for id in untested(change, name) if id not in objecting]:
-            yield (
-                f"{name}: the flip version on {few(older)} cannot forecast its health under the new"
-                " checks, so resources may move"
-            )
-        absent = [id for id in change.before.servers if id not in change.present]
-        if system.fenced and absent:
-            wait = max((kept(one.lease) for one in change.before.systems.values()), default=0.0)
-            yield (
-                f"{name}: {few(sorted(system.fenced), LISTED)} is unserved for up to {wait:.0f} s,"
-                f" until its former lease has expired, because {few(absent)} is not running"
-            )
+        yield from _eligibility_warnings(change, forecasts, name, objecting)
+        yield from _host_warnings(change, forecasts, name)
+        yield from _untested_warning(change, name, objecting)
+        yield from _fence_warning(change, system)
         slow = slow_hooks(change, forecasts, name)
-        for event in sorted({event for event, _ in slow}):
-            reasons = (why for (of, _), one in slow.items() if of == event for why in one.values())
-            yield f"{name}: {next(reasons)}"
+        yield from _slow_hook_warnings(name, slow)
         former = change.before.systems.get(name)
-        if former is not None and _adopts_unknown_addresses(former, system):
+        if former is not None:
+            yield from _adoption_warning(former, system)
+            if not slow:
+                yield from _timeout_warning(former, system)
+
+
+def _losing_role_check(change: Proposal) -> set[str]:
+    """Return the systems without a role check that get resources from a system with one."""
+    with_role_check = {
+        name: system for name, system in change.before.systems.items() if system.role_check
+    }
+    if not with_role_check:
+        return set()
+    origins = system_origins(with_role_check, change.final.systems)
+    return {
+        name
+        for name, system in change.final.systems.items()
+        if origins.get(name) and not system.role_check
+    }
+
+
+def _eligibility_warnings(
+    change: Proposal, forecasts: Forecasts, name: str, objecting: list[str]
+) -> Iterator[str]:
+    """Warn of each node that would become ineligible for a system, or escape from a drain."""
+    for id in change.staying(change.settled, name):
+        outlook = forecasts[id].outlooks[name]
+        answer = change.answers.get(id)
+        was_able = eligibility_state(change.records.get(id), name) < EligibilityState.FAILING
+        becomes_unable = was_able and outlook.state >= EligibilityState.FAILING
+        # `effects.degradations` warns of what a node has reported itself.
+        reported = answer is not None and any(report.system == name for report in answer.unservable)
+        if becomes_unable and not reported and id not in objecting:
+            yield f"{id} would be ineligible for {name}: {outlook.reason}"
+        if outlook.undrained:
             yield (
-                f"{name}: the provider adopts what is active, and the down hook will not run;"
-                " check that the interface and prefix length are those that the hook uses"
+                f"{id} is drained for {few(outlook.undrained, LISTED)}, but could serve those"
+                f" resources again as part of {name}; drain {name} there to prevent that"
             )
-        if former is None or slow or not (former.has_timed_hooks and system.has_timed_hooks):
-            continue
-        if system.exclusive and not former.exclusive and system.hook_timeout < former.hook_timeout:
-            old, new = (f"{one.hook_timeout * 1000:g}" for one in (former, system))
-            yield f"{name}: hook_timeout falls from {old} to {new} ms; a slower hook is killed"
+
+
+def _host_warnings(change: Proposal, forecasts: Forecasts, name: str) -> Iterator[str]:
+    """Yield the hosts' own warnings about a system, each once, with the hosts that sent it."""
+    hosts: dict[str, list[str]] = {}  # by warning
+    for id in change.staying(change.settled, name):
+        for text in forecasts[id].outlooks[name].warnings:
+            hosts.setdefault(text, []).append(id)
+    for text, ids in hosts.items():
+        yield f"{name}: on {few(ids)}, {text}"
+
+
+def _untested_warning(change: Proposal, name: str, objecting: list[str]) -> Iterator[str]:
+    """Warn if older nodes have not tried a system's new checks."""
+    if older := [id for id in untested(change, name) if id not in objecting]:
+        yield (
+            f"{name}: the flip version on {few(older)} cannot forecast its health under the new"
+            " checks, so resources may move"
+        )
+
+
+def _fence_warning(change: Proposal, system: System) -> Iterator[str]:
+    """Warn if data points must wait out a former lease, which an absent node may still hold."""
+    absent = [id for id in change.before.servers if id not in change.present]
+    if system.fenced and absent:
+        wait = max((kept(former.lease) for former in change.before.systems.values()), default=0.0)
+        yield (
+            f"{system.name}: {few(sorted(system.fenced), LISTED)} is unserved for up to"
+            f" {wait:.0f} s, until its former lease has expired, because {few(absent)} is not"
+            " running"
+        )
+
+
+def _slow_hook_warnings(name: str, slow: SlowHooks) -> Iterator[str]:
+    """Yield one example for each hook of a system that would be killed."""
+    examples: dict[str, str] = {}  # by event
+    for (event, _), by_datum in slow.items():
+        examples.setdefault(event, next(iter(by_datum.values())))
+    for event in sorted(examples):
+        yield f"{name}: {examples[event]}"
+
+
+def _adoption_warning(before: System, after: System) -> Iterator[str]:
+    if _adopts_unknown_addresses(before, after):
+        yield (
+            f"{after.name}: the provider adopts what is active, and the down hook will not run;"
+            " check that the interface and prefix length are those that the hook uses"
+        )
+
+
+def _timeout_warning(before: System, after: System) -> Iterator[str]:
+    """Warn if a system's hooks get less time as it becomes exclusive."""
+    has_timed_hooks = before.has_timed_hooks and after.has_timed_hooks
+    becomes_exclusive = after.exclusive and not before.exclusive
+    if has_timed_hooks and becomes_exclusive and after.hook_timeout < before.hook_timeout:
+        old = f"{before.hook_timeout * 1000:g}"
+        new = f"{after.hook_timeout * 1000:g}"
+        yield f"{after.name}: hook_timeout falls from {old} to {new} ms; a slower hook is killed"

@@ -56,12 +56,12 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
 
 def _import_modules(config: Config) -> None:
     """Import the modules that a node needs only when it starts."""
-    checks = (one for name in config.me.systems for one in config.systems[name].checks)
+    checks = (check for name in config.me.systems for check in config.systems[name].checks)
     try:
         if with_addresses(config, config.me.systems):
             import_provider()
             import_module("flip.kernel.linux")
-        if any(one.kind == "link" for one in checks):
+        if any(check.kind == "link" for check in checks):
             import_module("flip.kernel.addressing.watch")
         if any(config.systems[name].units for name in config.me.systems):
             import_module("flip.units.crashes")
@@ -72,12 +72,14 @@ def _import_modules(config: Config) -> None:
 def _find_programs(config: Config, running: Predecessor | None) -> None:
     """Refuse to restart without the programs of a served system, although a start would work."""
     serves = running.serves if running is not None else ()
-    for name, problems in search_hooks(config, os.environ.get("PATH", os.defpath))[1].items():
-        if serves is None or name in serves:
+    _, missing = search_hooks(config, os.environ.get("PATH", os.defpath))
+    for name, problems in missing.items():
+        if serves is None or name in serves:  # None: an older version does not say what it serves
             raise CannotRestart(f"It would lose the resources of {name}: {problems[0]}")
 
 
 def _lock(path: Path, running: Predecessor | None) -> None:
+    """Test that the state directory can be locked, unless the running node holds the lock."""
     directory = StateDirectory(path)
     moves = running is not None and must_move(Path(running.state_dir), path)
     if running is not None and moves and not running.moves_state:
@@ -98,14 +100,15 @@ def _lock(path: Path, running: Predecessor | None) -> None:
 
 
 def _refuse_takeover(source: Path, target: Path) -> None:
-    if not is_same(source, target) and (found := occupants(source, target)):
+    if not is_same(source, target) and (files := occupants(source, target)):
         raise CannotRestart(
             f"The new state_dir {target} has files that are not this node's current state:"
-            f" {few(found)}. Choose a different directory."
+            f" {few(files)}. Choose a different directory."
         )
 
 
 def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
+    """Test the cluster's port; it may be in use only by the running node."""
     try:
         NodeSockets(reactor, DatagramProtocol(), Factory()).listen(config)
     except CannotListen as error:
@@ -119,6 +122,7 @@ def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
 
 
 def _twistd_files(running: Predecessor) -> list[Path]:
+    """Return the log file and the PID file on the running node's command line."""
     names = running.option("-l", "--logfile", "--log-file"), running.option("--pidfile")
     return [Path(name) for name in names if name and name not in ("-", "+")]
 

@@ -159,6 +159,7 @@ class Reload:
         return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
 
     def _has_released(self) -> bool:
+        """Return whether this node holds and grants nothing under an earlier configuration."""
         parts = self._node.parts
         revision = self._revision
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
@@ -175,21 +176,22 @@ class Reload:
         if not revision.includes(self._id):
             return ()
         # If the revision moves this node, its own file must not stand in for a wrong address.
-        old, new = (one["servers"].get(self._id, {}) for one in (self.shared, revision.file))
+        old = self.shared["servers"].get(self._id, {})
+        new = revision.file["servers"].get(self._id, {})
         file = self._file if old.get("ip") == new.get("ip") else local(self._file)
         # The first revision changes nothing, and the next one may replace a program that is gone.
         load = self._build if founding else self._build_strictly
-        found: list[str] = []
+        reasons: list[str] = []
         try:
             with self._errors.converted():
                 after = (await self.in_thread(load, file, revision)).config
                 for inspect in (connectivity, unusable_routes, unusable_units):
-                    found += await self.in_thread(inspect, self.host, self.loaded.config, after)
-                found += [str(issue.problem) for issue in await self._unsafe_fences(after)]
-                found += [str(issue.problem) for issue in self._longer_leases(after)]
+                    reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
+                reasons += [str(issue.problem) for issue in await self._unsafe_fences(after)]
+                reasons += [str(issue.problem) for issue in self._longer_leases(after)]
         except ConfigError as error:
             return tuple(map(str, error.problems))
-        return tuple(found)
+        return tuple(reasons)
 
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
         """Return what this host could not serve under a revision, and the effect on it."""
@@ -202,7 +204,7 @@ class Reload:
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters or resources of exclusive systems cannot change yet."""
-        return tuple(str(one.problem) for one in self._voters(await self.view(revision)))
+        return tuple(str(issue.problem) for issue in self._voters(await self.view(revision)))
 
     async def follow(self, revision: Revision) -> None:
         """Apply a revision, then notify the observers; see `Configurable.follow`."""
@@ -298,8 +300,8 @@ class Reload:
         before = self.loaded.config.config_version
         if file.get("config_version", 0) > before:
             return 0
-        versions = (one.record.config_version for one in roster if one.record is not None)
-        return max((one for one in versions if one < ABOVE_FILES), default=before) + 1
+        versions = (member.record.config_version for member in roster if member.record is not None)
+        return max((version for version in versions if version < ABOVE_FILES), default=before) + 1
 
     def _build(self, file: Values, revision: Revision | None) -> ActiveConfig:
         if revision is not None:
@@ -309,12 +311,12 @@ class Reload:
     def _build_strictly(self, file: Values, revision: Revision | None) -> ActiveConfig:
         """Also reject missing programs, except those that have their alarm already."""
         loaded = self._build(file, revision)
-        known = self.loaded.missing
+        alarmed = self.loaded.missing
         new = [
-            one
-            for name, found in loaded.missing.items()
-            for one in found
-            if one not in known.get(name, ())
+            problem
+            for name, problems in loaded.missing.items()
+            for problem in problems
+            if problem not in alarmed.get(name, ())
         ]
         if new:
             raise ConfigError(self.host.path, tuple(new))
@@ -331,10 +333,11 @@ class Reload:
         before = self.loaded.config
         after = loaded.config
         problems = [*own_obstacles(before, after)]
-        if not after.revision and not after.joining and not restarting:
+        is_local_change = not after.revision and not after.joining  # no consensus has checked it
+        if is_local_change and not restarting:
             problems = [*obstacles(before, after), *self._blockers(after)]
             problems += moved_exclusive(before, after)
-        if not after.revision and not after.joining:
+        if is_local_change:
             roster = self._node.parts.membership.roster
             problems += older_nodes.refusals(roster, self.shared, loaded.shared)
         witness = after.witness.addresses if after.witness else ()
@@ -348,7 +351,9 @@ class Reload:
             problems.append(ValidationIssue(("bind",), reason))
         problems += await self._unsafe_fences(after)
         if problems:
-            raise ConfigError(str(after.path), tuple({one.problem: None for one in problems}))
+            raise ConfigError(
+                str(after.path), tuple(dict.fromkeys(issue.problem for issue in problems))
+            )
         return await self._activate(loaded)
 
     async def _unsafe_fences(self, after: Config) -> list[ValidationIssue]:
@@ -360,9 +365,10 @@ class Reload:
         await self._activate(await self.load(revision))
 
     async def _activate(self, loaded: ActiveConfig) -> list[str]:
+        """Switch to a checked configuration, log the changes and return them."""
         before = self.loaded
         loaded = with_former_programs(loaded, before)
-        differs = loaded[:3] != before[:3] or loaded.notified != before.notified
+        differs = _effective(loaded) != _effective(before)
         if differs:
             await self._switch(loaded)
         self.loaded = loaded
@@ -394,7 +400,7 @@ class Reload:
                 yield ValidationIssue(("servers",), message)
         if not counts_otherwise(before, after):
             return
-        third = [one for one in membership.roster.others if self._follows(one, after) is False]
+        third = [id for id in membership.roster.others if self._follows(id, after) is False]
         if third:
             message = (
                 f"{', '.join(third)} runs a third configuration: finish the previous change on all"
@@ -405,6 +411,7 @@ class Reload:
             yield from self._voters(after)  # unless a peer has already applied the change
 
     def _voters(self, after: Config) -> Iterator[ValidationIssue]:
+        """Yield the reasons why the leases or voters of exclusive systems cannot change yet."""
         parts = self._node.parts
         yield from self._longer_leases(after)
         yield from blockers(
@@ -481,6 +488,11 @@ class MissingPrograms:
             search = self._reloader.search_programs(lambda: self._timers.stopped)
             # The alarm stays if the search fails, and the next one may succeed.
             search.addBoth(ended).addErrback(lambda failure: failure.trap(FlipError))
+
+
+def _effective(loaded: ActiveConfig) -> tuple[object, ...]:
+    """Return the parts of a resolved configuration that the running node depends on."""
+    return loaded.config, loaded.hooks, loaded.keys, loaded.notified
 
 
 def witness_obstacle(parts: NodeParts, addresses: Iterable[str], quorum: int) -> str | None:

@@ -1,4 +1,9 @@
-"""The daemon's side of ``flip restart``: check the installed version, then become that version."""
+"""The daemon's side of ``flip restart``: check the installed version, then become that version.
+
+The node first has the installed version rehearse its start in a separate process, so that a broken
+upgrade leaves the running one alone. It then stops, and executes the new version in the same
+process. A *ticket* in the environment tells that *run* which resources it may adopt (rule R9).
+"""
 
 from __future__ import annotations
 
@@ -97,13 +102,20 @@ class ProcessRestart:
         control = Path()
 
         async def check() -> Callable[[], bool]:
+            """Rehearse the next start; return a test for whether the result is outdated."""
             nonlocal version, control
             await self._refuse_hung_disk()
             await self._restore_state()
             config = self._node.parts.config
             checked = _stamps(config)
             serves = served_systems(self._node.parts.reconciler.claims())
-            me = Predecessor(os.getpid(), str(config.state_dir), tuple(sys.orig_argv), True, serves)
+            me = Predecessor(
+                os.getpid(),
+                str(config.state_dir),
+                tuple(sys.orig_argv),
+                moves_state=True,
+                serves=serves,
+            )
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
             witness = await self._in_thread(_next_witness, config)
@@ -165,24 +177,25 @@ class ProcessRestart:
 def served_systems(claims: Mapping[str, Mapping[str, Phase]]) -> tuple[str, ...]:
     """Return the systems in which a node holds or is acquiring a data point."""
     serving = {Phase.HELD, Phase.TAKING}
-    return tuple(name for name, own in claims.items() if not serving.isdisjoint(own.values()))
+    return tuple(name for name, phases in claims.items() if not serving.isdisjoint(phases.values()))
 
 
 def _stamps(config: Config) -> list[object]:
     """Return what changes when the configuration file or the key file is written."""
-    found: list[object] = []
+    stamps: list[object] = []
     for path in filter(None, (config.path, config.key_file)):
         with suppress(OSError):
             status = path.stat()
-            found.append((status.st_ino, status.st_size, status.st_ctime_ns))
-    return found
+            stamps.append((status.st_ino, status.st_size, status.st_ctime_ns))
+    return stamps
 
 
 def _next_paths(config: Config) -> tuple[Path, Path]:
     """Return the state directory and the control socket that the file names now. Blocks."""
     with suppress(ConfigError):
         if (located := locate(config.path, read_document(config.path), config.id)) is not None:
-            return located[1].state_dir, located[1].control
+            _, paths = located
+            return paths.state_dir, paths.control
     return config.state_dir, config.control
 
 
@@ -191,8 +204,8 @@ def _next_witness(config: Config) -> tuple[list[str], int] | None:
     with suppress(ConfigError):
         file = read_document(config.path).value
         # The servers of a revision stay, whatever the file lists.
-        stay = config.revision or {*file.get("servers", ())} >= config.servers.keys()
-        if config.witness is not None and stay:
+        keeps_servers = config.revision or {*file.get("servers", ())} >= config.servers.keys()
+        if config.witness is not None and keeps_servers:
             quorum = config.quorum if config.revision else file.get("quorum", config.quorum)
             return [*file.get("witness", {}).get("ping", ())], quorum
     return None
@@ -200,7 +213,8 @@ def _next_witness(config: Config) -> tuple[list[str], int] | None:
 
 def leave_state(config: Config) -> Path:
     """Move the state of a stopped node to where its next run looks for it; return where it is."""
-    source, (target, _) = config.state_dir, _next_paths(config)
+    source = config.state_dir
+    target, _ = _next_paths(config)
     try:
         if must_move(source, target):
             move(source, target, f"{time.time():.0f}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_network
+from typing import Any
 
 from flip.config.sections.route_syntax import MAIN, REJECTS, Network, Words
 from flip.config.values import RouteOrRule
@@ -24,22 +25,28 @@ def discarding(
     :param subnets: the attached subnets, of any server. The host's other routes are unknown, except
         that a rejecting default route is taken not to be its only way to a peer.
     """
-    rules = [dict(one.words) for one in entries if one.setting == "rules"]
-    routes = [dict(one.words) for one in entries if one.setting == "routes"]
+    rules = _words_of(entries, "rules")
+    routes = _words_of(entries, "routes")
     rules.append({"table": MAIN, "priority": MAIN_PRIORITY})
-    attached = [one.prefixlen for one in subnets if source in one and target in one]
-    for rule in sorted(rules, key=lambda one: one["priority"]):
+    prefix_lengths = [
+        subnet.prefixlen for subnet in subnets if source in subnet and target in subnet
+    ]
+    for rule in sorted(rules, key=lambda rule: rule["priority"]):
         if not _selects(rule, source, target):
             continue
         if rule.get("kind") in REJECTS:
             return f"the {rule['kind']} rule"
-        route = _best((one for one in routes if one["table"] == rule["table"]), target)
-        if rule["table"] == MAIN and not (route and _overrides(route, attached)):
+        route = _best((route for route in routes if route["table"] == rule["table"]), target)
+        if rule["table"] == MAIN and not (route and _overrides(route, prefix_lengths)):
             return None
         if route is not None:
-            harmful = route.get("kind") in REJECTS or (attached and "via" in route)
+            harmful = route.get("kind") in REJECTS or (prefix_lengths and "via" in route)
             return f"the route to {route['to']}" if harmful else None
     return None
+
+
+def _words_of(entries: Sequence[RouteOrRule], setting: str) -> list[dict[str, Any]]:
+    return [dict(entry.words) for entry in entries if entry.setting == setting]
 
 
 def _overrides(route: Words, attached: Collection[int]) -> bool:
@@ -56,12 +63,12 @@ def representatives(
     """Return two of each kind of source that `discarding` can tell apart; one may be the target."""
     networks = [
         *subnets,
-        *(ip_network(one.words["from"]) for one in entries if "from" in one.words),
+        *(ip_network(entry.words["from"]) for entry in entries if "from" in entry.words),
     ]
     grouped: dict[tuple[bool, ...], list[IP]] = {}
     for ip in sources:
-        grouped.setdefault(tuple(ip in one for one in networks), []).append(ip)
-    return [ip for some in grouped.values() for ip in some[:2]]
+        grouped.setdefault(tuple(ip in network for network in networks), []).append(ip)
+    return [ip for alike in grouped.values() for ip in alike[:2]]
 
 
 def _selects(rule: Words, source: IP, target: IP) -> bool:
@@ -75,7 +82,10 @@ def _selects(rule: Words, source: IP, target: IP) -> bool:
 
 
 def _best(routes: Iterable[Words], target: IP) -> Words | None:
-    matching = (one for one in routes if target in ip_network(one["to"]))
+    """Return the route that Linux would choose: the longest prefix, then the lowest metric."""
+    matching = (route for route in routes if target in ip_network(route["to"]))
     return min(
-        matching, key=lambda one: (-ip_network(one["to"]).prefixlen, one["metric"]), default=None
+        matching,
+        key=lambda route: (-ip_network(route["to"]).prefixlen, route["metric"]),
+        default=None,
     )

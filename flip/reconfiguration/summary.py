@@ -18,17 +18,19 @@ OUTCOMES = {
 def move_lines(moves: Iterable[Mapping[str, Any]]) -> list[str]:
     """Return a line for each system and direction in the `moves` of a review."""
     grouped: dict[tuple[str, str], list[str]] = {}
-    for one in moves:
-        direction = f"from {one['source'] or '(none)'} to {one['target'] or '(none)'}"
-        grouped.setdefault((one["system"], direction), []).append(one["datum"])
+    for move in moves:
+        direction = f"from {move['source'] or '(none)'} to {move['target'] or '(none)'}"
+        grouped.setdefault((move["system"], direction), []).append(move["datum"])
     return [f"{name}: {few(data, 5)} ({len(data)}): {way}" for (name, way), data in grouped.items()]
 
 
 def release_lines(releases: Iterable[Mapping[str, Any]]) -> list[str]:
     """Return lines that name every resource in the `releases` of a review."""
     grouped: dict[tuple[str, str], list[str]] = {}
-    for one in releases:
-        verb = "released" if one["certain"] else "possibly released"
-        what = f"{verb} on {one['node']}, {OUTCOMES.get(one['then'], one['then'])}"
-        grouped.setdefault((one["system"], what), []).extend(one["members"])
-    return [f"{name}: {what}: {', '.join(members)}" for (name, what), members in grouped.items()]
+    for release in releases:
+        verb = "released" if release["certain"] else "possibly released"
+        effect = f"{verb} on {release['node']}, {OUTCOMES.get(release['then'], release['then'])}"
+        grouped.setdefault((release["system"], effect), []).extend(release["members"])
+    return [
+        f"{name}: {effect}: {', '.join(members)}" for (name, effect), members in grouped.items()
+    ]
