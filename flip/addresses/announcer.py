@@ -3,6 +3,10 @@
 The repeats reach devices that missed the first announcement: a switch port that starts forwarding
 late (spanning tree takes 15 to 30 s), a switch that rate-limits ARP, or a busy router. They are
 therefore paced and shuffled, and every address gets one packet before any gets a second.
+
+A *series* is the schedule of one set of addresses. At each of its times it starts a *round*, which
+announces every address with every kind of packet. Rounds are sent in *bursts* of `AT_ONCE` packets.
+An address follows only the series that it joined last.
 """
 
 from __future__ import annotations
@@ -27,8 +31,10 @@ from flip.timers import Timers
 
 # Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
 LATE = (10.0, 15.0, 20.0, 25.0, 30.0, 35.0, 45.0, 60.0)
-PAUSE, AT_ONCE = 0.2, 10  # seconds, and packets per pause: half a strict switch's rate limit
-LARGE, NEXT_BATCH = 100, 0.1  # addresses in a large batch, and seconds to wait for another
+PAUSE = 0.2  # seconds between two bursts of repeats
+AT_ONCE = 10  # packets per burst: half a strict switch's rate limit
+LARGE = 100  # addresses in a large batch
+NEXT_BATCH = 0.1  # seconds to wait for another large batch
 LOG_INTERVAL = 60.0  # minimum seconds between two logged send failures
 
 _log = Logger()
@@ -75,10 +81,10 @@ class Announcer:
         self._times = _schedules(systems)
         self._holds = holds
         self._disputed = disputed
-        self._latest: dict[Address, _Series] = {}
+        self._latest: dict[Address, _Series] = {}  # the series that each address follows
         self._waiting: list[tuple[float, int, _Series]] = []  # a heap, by time of the next round
         self._active: deque[_Series] = deque()  # series with a round in progress, round-robin
-        self._rounds = 0
+        self._rounds = 0  # numbers the rounds, to break ties in the heap and to seed the shuffle
         self._timers = Timers(clock)
         self._incomplete: list[Address] = []  # announced with only one kind of packet so far
         self._last_sent = -PAUSE
@@ -86,7 +92,9 @@ class Announcer:
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the remaining rounds of a series follow its new schedule."""
-        before, self._times, now = self._times, _schedules(systems), self._clock.seconds()
+        before = self._times
+        self._times = _schedules(systems)
+        now = self._clock.seconds()
         changed = {name for name, times in self._times.items() if before.get(name, times) != times}
         waiting = [series for _, _, series in self._waiting if series.system in changed]
         for series in (*waiting, *self._active):
@@ -94,7 +102,11 @@ class Announcer:
                 times = (series.began + after for after in self._times[series.system])
                 series.times = deque(time for time in times if time > now)
         if waiting:
-            self._waiting = [one for one in self._waiting if one[2].system not in changed]
+            self._waiting = [
+                (due, number, series)
+                for due, number, series in self._waiting
+                if series.system not in changed
+            ]
             heapify(self._waiting)
             self._timers.cancel(self._send_burst)
             for series in waiting:
@@ -104,10 +116,10 @@ class Announcer:
     def announce(self, points: Iterable[ManagedPoint]) -> None:
         """Start announcing these data points, with one series per system on its schedule."""
         addresses: dict[str, list[Address]] = {}
-        for one in points:
-            addresses.setdefault(one.point[0], []).extend(one.assignment.addresses)
-        for system, some in addresses.items():
-            self.begin(some, self._times[system], system)
+        for held in points:
+            addresses.setdefault(held.point[0], []).extend(held.assignment.addresses)
+        for system, system_addresses in addresses.items():
+            self.begin(system_addresses, self._times[system], system)
 
     def begin(
         self, addresses: Iterable[Address], times: Sequence[float], system: str | None = None
@@ -127,6 +139,7 @@ class Announcer:
         self._plan(announced, [after for after in times if after], system)
 
     def _complete(self) -> None:
+        """Send the remaining kinds of packets for the large batches that `begin` has announced."""
         addresses = self._incomplete
         self._incomplete = []
         undisputed = [address for address in addresses if not self._disputed(address)]
@@ -149,6 +162,7 @@ class Announcer:
     def _plan(
         self, addresses: Sequence[Address], times: Iterable[float], system: str | None = None
     ) -> None:
+        """Make addresses follow a new series, or none if `times` is empty."""
         series = _Series(addresses, self._clock.seconds(), times, system)
         if series.times:
             self._latest.update(dict.fromkeys(addresses, series))
@@ -185,36 +199,41 @@ class Announcer:
             series.addresses = self._remaining(series)
             series.round = _round(series.addresses, Random(number))
             self._active.append(series)
+        for kind, addresses in self._take_burst(now).items():
+            self._announce(addresses, kind)
+        self._rearm()
+
+    def _take_burst(self, now: float) -> dict[AnnouncementKind, list[Address]]:
+        """Take up to `AT_ONCE` packets from the active series, and return those to be sent."""
         burst: dict[AnnouncementKind, list[Address]] = {}
         left = AT_ONCE
         while self._active and left:
             series = self._active.popleft()
-            kind, address = next(series.round, (None, None))
-            if kind is None or address is None:
+            packet = next(series.round, None)
+            if packet is None:  # the round is complete
                 while series.times and series.times[0] <= now:
                     series.times.popleft()  # skip a round that this one has overrun
                 self._wait(series)
                 continue
+            kind, address = packet
             left -= 1
             self._active.append(series)
             if self._latest.get(address) is series and not self._disputed(address):
                 burst.setdefault(kind, []).append(address)
-        for kind, addresses in burst.items():
-            self._announce(addresses, kind)
-        self._rearm()
+        return burst
 
     def _remaining(self, series: _Series) -> list[Address]:
         """Return the addresses of a series that are still held and are not in a newer series."""
-        own = [address for address in series.addresses if self._latest.get(address) is series]
-        for address in own:
+        following = [address for address in series.addresses if self._latest.get(address) is series]
+        for address in following:
             if not self._holds(address):
                 del self._latest[address]
-        return [address for address in own if address in self._latest]
+        return [address for address in following if address in self._latest]
 
     def _announce(self, addresses: Iterable[Address], kind: AnnouncementKind | None = None) -> None:
-        here = [address for address in addresses if self._holds(address)]
-        if here:
-            self._kernel.announce(here, kind).addErrback(self._failed)
+        held = [address for address in addresses if self._holds(address)]
+        if held:
+            self._kernel.announce(held, kind).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
         now = self._clock.seconds()
@@ -254,14 +273,19 @@ class Reminders:
             self._loops.pop().stop()
 
     def _remind(self, system: str) -> None:
-        each = (one.assignment for one in self._managed if one.point[0] == system)
-        self._announcer.remind([address for one in each for address in one.addresses])
+        assignments = (held.assignment for held in self._managed if held.point[0] == system)
+        self._announcer.remind(
+            [address for assignment in assignments for address in assignment.addresses]
+        )
 
 
 def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[AnnouncementKind, Address]]:
     """Yield the packets of one round, kind by kind, shuffling the addresses for each kind."""
     for kind in AnnouncementKind:
-        order = [one for one in addresses if kind is not AnnouncementKind.REPLY or one.version == 4]
+        if kind is AnnouncementKind.REPLY:  # only ARP has this kind
+            order = [address for address in addresses if address.version == 4]
+        else:
+            order = list(addresses)
         rng.shuffle(order)
         for address in order:
             yield kind, address

@@ -4,6 +4,11 @@ The probe is sent at the first failure vote against the owner, so that the reply
 votes reach a quorum. A node that is down should not reply, but its kernel does if only the daemon
 was killed. An address acquired without a vote is probed shortly afterwards, and a reply then means
 that it is a duplicate. `flip.addresses.duplicates` asks for later probes.
+
+A *conflict* is a data point whose last probe got a reply. Before the acquisition, it blocks the
+data point only in a *waiting system*, one with `on_conflict: wait`. A conflict of a held data point
+is *open*: it has an entry in `_announced_at`, and is probed and announced periodically until
+`SILENT_PROBES` probes in a row get no reply.
 """
 
 from __future__ import annotations
@@ -35,7 +40,8 @@ SILENT_PROBES = 4  # in a row end a conflict, because a probe or its reply can b
 REPEATS = 2  # of a probe whose silence would permit an acquisition
 REPEAT_PAUSE = 0.05  # seconds; the repeats fit into the timeout of the probe, and so add no delay
 PROBE_DELAY = 3.0  # seconds between acquiring an address and probing it
-PAUSE, AT_ONCE = 0.2, 10  # seconds, and data points probed per pause
+PAUSE = 0.2  # seconds between two batches of probes
+AT_ONCE = 10  # data points per batch
 HELD_INTERVAL = 3.0  # minimum seconds between probes of a held address that has a conflict
 REMIND_INTERVAL = 30.0  # seconds between re-announcements of a held address that has a conflict
 REPORT_DELAY = 0.3  # seconds over which findings are combined into one event
@@ -74,6 +80,7 @@ class _Probe:
     :ivar left: how many probes have not completed yet.
     :ivar held: whether this node held the data point when they were sent.
     :ivar attempt: one more than the number of unanswered probes right before it.
+    :ivar found: an address that was answered, with the responder's MAC address.
     """
 
     left: int
@@ -189,22 +196,31 @@ class ConflictDetector:
             self._forget_outdated(change)
         suspected = change.state in SUSPECTED
         if suspected and change.state_before not in SUSPECTED:
-            for name in self._systems:
-                inherited = [(name, datum) for datum in self._wanted.inherited(name, member)]
-                self._owners.update(dict.fromkeys(inherited, member))
-                # Unless acquisition waits for the replies, do not delay the failover with thousands
-                # of probes. Every address is probed after it is acquired.
-                for point in inherited if name in self._waiting_systems else inherited[:AT_ONCE]:
-                    self._probe(point)
+            self._probe_inherited(member)
         if self.answered and change.state is State.DOWN and change.state_before is not State.DOWN:
-            for point in self._of(member):
+            for point in self._points_of(member):
                 self._report(point)
         if not suspected:
-            for point in self._of(member):
-                if point in self._duplicates:  # its timer finds out whether the conflict has ended
-                    del self._owners[point]
-                else:
-                    self._forget(point)
+            self._withdraw_suspicion(member)
+
+    def _probe_inherited(self, member: str) -> None:
+        """Probe the data points that fail over to this node if a suspected peer is down."""
+        for name in self._systems:
+            inherited = [(name, datum) for datum in self._wanted.inherited(name, member)]
+            self._owners.update(dict.fromkeys(inherited, member))
+            # Unless acquisition waits for the replies, do not delay the failover with thousands
+            # of probes. Every address is probed after it is acquired.
+            to_probe = inherited if name in self._waiting_systems else inherited[:AT_ONCE]
+            for point in to_probe:
+                self._probe(point)
+
+    def _withdraw_suspicion(self, member: str) -> None:
+        """Forget the probes of a peer's data points, because it is not suspected."""
+        for point in self._points_of(member):
+            if point in self._duplicates:  # its timer finds out whether the conflict has ended
+                del self._owners[point]
+            else:
+                self._forget(point)
 
     def _forget_outdated(self, change: Change) -> None:
         """Discard the probes that a peer may have answered, once its claim begins or ends."""
@@ -271,28 +287,34 @@ class ConflictDetector:
 
     def memory(self) -> ConflictsMemory:
         """Return the open conflicts."""
-        owner = self._owners.get
-        announced = self._announced_at.get
         conflicts = (
-            OpenConflict(point, *found, point in self._duplicates, owner(point), announced(point))
-            for point, found in self.answered.items()
+            OpenConflict(
+                point,
+                address,
+                mac,
+                duplicate=point in self._duplicates,
+                owner=self._owners.get(point),
+                announced=self._announced_at.get(point),
+            )
+            for point, (address, mac) in self.answered.items()
         )
         return ConflictsMemory(tuple(conflicts))
 
     def resume(self, memory: ConflictsMemory) -> None:
         """Keep the previous run's conflicts open until a probe finds them resolved."""
-        for one in memory.conflicts:
-            name, datum = point = one.point
+        for conflict in memory.conflicts:
+            point = conflict.point
+            name, datum = point
             if name not in self._systems or datum not in self._systems[name].points:
                 continue
-            self.answered[point] = one.address, one.mac
+            self.answered[point] = conflict.address, conflict.mac
             self._probed_at[point] = self._clock.seconds()
-            if one.owner is not None:
-                self._owners[point] = one.owner
-            if one.duplicate:
+            if conflict.owner is not None:
+                self._owners[point] = conflict.owner
+            if conflict.duplicate:
                 self._duplicates[point] = self.answered[point]
-            if one.announced is not None:
-                self._announced_at[point] = one.announced
+            if conflict.announced is not None:
+                self._announced_at[point] = conflict.announced
                 self._schedule_held_check(point)
             elif name in self._waiting_systems:
                 self._timers.start(WAIT_INTERVAL, self._recheck, point)
@@ -305,6 +327,7 @@ class ConflictDetector:
         self._probes.clear()  # late replies are ignored
 
     def _probe_acquired(self) -> None:
+        """Probe the next batch of acquired data points, and schedule the one after it."""
         for point in list(islice(self._unprobed, AT_ONCE)):
             del self._unprobed[point]
             if not self._held.holds(point):
@@ -341,6 +364,8 @@ class ConflictDetector:
     def _repeat(
         self, point: Point, probe: _Probe, addresses: tuple[Address, ...], left: int
     ) -> None:
+        """Send a pending probe again, `left` times, in case it or its reply was lost."""
+
         def replied(mac: str | None, address: Address) -> None:
             if mac is not None:
                 probe.found = address, mac
@@ -356,22 +381,27 @@ class ConflictDetector:
         _log.warn("cannot probe for address conflicts: {error}", error=failure.getErrorMessage())
 
     def _completed(self, mac: str | None, point: Point, address: Address, probe: _Probe) -> None:
+        """Handle the result for one address; `mac` is the responder, or None without a reply."""
         if self._probes.get(point) is not probe:
             return  # the probe was cancelled or superseded
         if mac is not None:
             probe.found = address, mac
         probe.left -= 1
-        if probe.left:
-            return
-        del self._probes[point]
+        if not probe.left:
+            del self._probes[point]
+            self._conclude(point, probe)
+
+    def _conclude(self, point: Point, probe: _Probe) -> None:
+        """Record the result for a whole data point, or probe again before ending a conflict."""
         if probe.held and not self._held.holds(point):
             self._released(point)  # handed over, so the next owner may have replied
             return
-        waits = not probe.held and point in self.answered and self.concerns(point[0])
+        blocks_acquisition = not probe.held and point in self.answered and self.concerns(point[0])
         is_open = self._held.holds(point) and point in self._announced_at
-        if is_open and probe.found is None and probe.attempt == 1:
+        is_silent = probe.found is None
+        if is_open and is_silent and probe.attempt == 1:
             self._held.reclaim(point)  # if that host is gone, its clients must not wait
-        if (waits or is_open) and probe.found is None and probe.attempt < SILENT_PROBES:
+        if (blocks_acquisition or is_open) and is_silent and probe.attempt < SILENT_PROBES:
             self._probe(point, probe.attempt + 1)
             return
         self._probed_at[point] = EXPIRED if probe.held else self._clock.seconds()
@@ -379,16 +409,18 @@ class ConflictDetector:
             self._set_duplicate(point, probe.found)
         self._record(point, probe.found)
 
-    def _set_duplicate(self, point: Point, found: tuple[Address, str] | None) -> None:
-        if found == self._duplicates.get(point):
+    def _set_duplicate(self, point: Point, reply: tuple[Address, str] | None) -> None:
+        """Store the address and MAC that answered for a held data point; None removes them."""
+        if reply == self._duplicates.get(point):
             return
-        if found is None:
+        if reply is None:
             del self._duplicates[point]
         else:
-            self._duplicates[point] = found
+            self._duplicates[point] = reply
         self._report_soon()
 
     def _released(self, point: Point) -> None:
+        """End the open conflict of a data point that this node no longer holds."""
         self._announced_at.pop(point, None)
         self._claimed.discard(point)
         self._set_duplicate(point, None)
@@ -397,10 +429,11 @@ class ConflictDetector:
         if point[0] in self._waiting_systems:
             self._wanted.mark(*point)
 
-    def _record(self, point: Point, found: tuple[Address, str] | None) -> None:
+    def _record(self, point: Point, reply: tuple[Address, str] | None) -> None:
+        """Store a probe's reply and schedule the next probe, or end the conflict without one."""
         before = self.answered.pop(point, None)
-        if found is not None:
-            self.answered[point] = found
+        if reply is not None:
+            self.answered[point] = reply
             if before is None and self._owner_state(point) in (None, State.DOWN):
                 self._report(point)
             if self._held.holds(point):
@@ -430,6 +463,7 @@ class ConflictDetector:
         return self._roster.state(owner) if owner is not None and owner in self._roster else None
 
     def _recheck(self, point: Point) -> None:
+        """Probe again if this node may still acquire a data point; otherwise drop the result."""
         suspected = self._owner_state(point) is State.PROBABLY_DOWN
         if suspected or self._wanted.pending(*point):
             self._probe(point)
@@ -438,6 +472,7 @@ class ConflictDetector:
             self._probed_at.pop(point, None)
 
     def _schedule_held_check(self, point: Point) -> None:
+        """Open a conflict, and schedule its next probe; many conflicts lengthen the interval."""
         self._cancel_timer(point)
         self._announced_at.setdefault(point, self._clock.seconds())
         interval = max(HELD_INTERVAL, len(self._announced_at) * PAUSE / AT_ONCE)
@@ -454,7 +489,7 @@ class ConflictDetector:
             self._held.remind(point)
         self._probe(point)
 
-    def _of(self, member: str) -> list[Point]:
+    def _points_of(self, member: str) -> list[Point]:
         return [point for point, owner in self._owners.items() if owner == member]
 
     def _report(self, point: Point) -> None:
@@ -467,28 +502,35 @@ class ConflictDetector:
         self._timers.ensure(REPORT_DELAY, self._report_all)
 
     def _report_all(self) -> None:
+        self._report_new_conflicts()
+        self._report_resolved()
+        self._report_duplicates()
+
+    def _report_new_conflicts(self) -> None:
         unreported = self._unreported
         self._unreported = []
-        found: dict[tuple[str, str, str | None, bool], list[str]] = {}
+        grouped_ips: dict[tuple[str, str, str | None, bool], list[str]] = {}
         for point in dict.fromkeys(unreported):
             if point in self.answered:
-                (address, mac), owner = self.answered[point], self._owners.get(point)
-                both = owner is None and self._held.holds(point)
-                found.setdefault((point[0], mac, owner, both), []).append(address.ip)
-        for (system, mac, owner, both), ips in found.items():
-            whose = f" although {owner} is down" if owner is not None else ""
-            done = "is waiting" if system in self._waiting_systems else "takes over anyway"
-            if both:
-                done = "also holds it, so neighbours may reach either host"
-            text = f"{system}: {mac} answers for {few(ips)}{whose}"
-            self._events.warn("address-conflict", f"{text}; this node {done}")
+                address, mac = self.answered[point]
+                owner = self._owners.get(point)
+                also_held = owner is None and self._held.holds(point)
+                grouped_ips.setdefault((point[0], mac, owner, also_held), []).append(address.ip)
+        for (system, mac, owner, also_held), ips in grouped_ips.items():
+            although = f" although {owner} is down" if owner is not None else ""
+            reaction = "is waiting" if system in self._waiting_systems else "takes over anyway"
+            if also_held:
+                reaction = "also holds it, so neighbours may reach either host"
+            text = f"{system}: {mac} answers for {few(ips)}{although}"
+            self._events.warn("address-conflict", f"{text}; this node {reaction}")
+
+    def _report_resolved(self) -> None:
         resolved = self._resolved
         self._resolved = []
         for system in dict.fromkeys(system for system, _ in resolved):
             data = few([datum for name, datum in resolved if name == system])
             text = f"{system}: no other host answers for {data} any more"
             self._events.note("address-conflict", text)
-        self._report_duplicates()
 
     def _report_duplicates(self) -> None:
         duplicated: dict[str, dict[str, list[str]]] = {}

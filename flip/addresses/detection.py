@@ -2,6 +2,10 @@
 
 The configuration and the state database never contain a detected name, so they stay valid on every
 host and after the network has changed.
+
+`detect` is the rule: a VIP belongs on the interface that has its subnet. `InterfaceDetector`
+applies it after each change of the network, and `DetectionReport` makes the node ineligible for a
+system in which it fails.
 """
 
 from __future__ import annotations
@@ -51,12 +55,12 @@ class DetectedInterfaces(NamedTuple):
 def without_interface(system: System) -> Iterator[values.Point]:
     """Yield the data points whose interface each host has to detect."""
     if system.provider is not None and "interface" not in system.config:
-        yield from (one for one in system.points.values() if "interface" not in one.config)
+        yield from (point for point in system.points.values() if "interface" not in point.config)
 
 
 def vips_of(systems: Iterable[System]) -> frozenset[str]:
     """Return the IP addresses whose interface has to be detected, and those beside them."""
-    systems = [one for one in systems if one.provider is not None]
+    systems = [system for system in systems if system.provider is not None]
     if not any(any(without_interface(system)) for system in systems):
         return frozenset()
     points = (point for system in systems for point in system.points.values())
@@ -74,9 +78,10 @@ def detect(system: System, subnets: Subnets) -> DetectedInterfaces:
             problems.append(error.details)
     if interfaces and not problems:
         problems = [
-            f"the route to {one.words['to']} needs dev, because the VIPs are on several interfaces"
-            for one in _companions(system, interfaces)
-            if one.words.get("dev") == UNDETECTED
+            f"the route to {entry.words['to']} needs dev, because the VIPs are on several"
+            " interfaces"
+            for entry in _routes_and_rules(system, interfaces)
+            if entry.words.get("dev") == UNDETECTED
         ]
     return DetectedInterfaces(interfaces, few(problems, 1) if problems else None)
 
@@ -89,23 +94,35 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
     for datum, name in interfaces.items():
         point = system.points[datum]
         special[datum] = replace(point, config={**point.config, "interface": name})
-    usable = (one for one in _companions(system, interfaces) if one.words.get("dev") != UNDETECTED)
+    usable = (
+        entry
+        for entry in _routes_and_rules(system, interfaces)
+        if entry.words.get("dev") != UNDETECTED
+    )
     addressing = replace(system.addressing, routes_and_rules=tuple(usable))
     return replace(system, special=special, addressing=addressing)
 
 
-def _companions(system: System, interfaces: Mapping[str, str]) -> Iterator[values.RouteOrRule]:
+def _routes_and_rules(
+    system: System, interfaces: Mapping[str, str]
+) -> Iterator[values.RouteOrRule]:
     """Yield a system's routes and rules; a route keeps `UNDETECTED` if its device is unclear."""
     if system.addressing is None or not system.addressing.routes_and_rules:
         return
-    by_ip = {_ip(one): name for id, name in interfaces.items() for one in system.points[id].members}
-    for one in system.addressing.routes_and_rules:
-        addresses = frozenset((name or by_ip.get(ip, UNDETECTED), ip) for name, ip in one.addresses)
-        words = one.words
+    interface_by_ip = {
+        _ip(member): name
+        for datum, name in interfaces.items()
+        for member in system.points[datum].members
+    }
+    for entry in system.addressing.routes_and_rules:
+        addresses = frozenset(
+            (name or interface_by_ip.get(ip, UNDETECTED), ip) for name, ip in entry.addresses
+        )
+        words = entry.words
         names = {name for name, _ in addresses}
         if words.get("dev") == UNDETECTED and len(names) == 1:
             words = {**words, "dev": names.pop()}
-        yield one._replace(words=words, addresses=addresses)
+        yield entry._replace(words=words, addresses=addresses)
 
 
 def _ip(member: str) -> str:
@@ -141,19 +158,20 @@ class InterfaceDetector:
         self._subnets: Subnets | None = None  # None until the kernel is available
         self._detected: dict[Point, str] = {}
         self._relied_on: set[str] = set()  # detected interfaces that have been up
-        self._named: dict[Point, str] = {}  # what the last change gave held, detected data points
+        # The interfaces that the last configuration change has set in place of detected ones.
+        self._named: dict[Point, str] = {}
         self._configured: Mapping[str, System] = {}
         self._timers = Timers(clock)
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `evaluate` afterwards."""
-        self._named = {
-            (name, point.id): now.config["interface"]
-            for name in self._configured.keys() & systems.keys()
-            for point in without_interface(self._configured[name])
-            if (now := systems[name].points.get(point.id)) and "interface" in now.config
-        }
+        self._named = {}
+        for name in self._configured.keys() & systems.keys():
+            for point in without_interface(self._configured[name]):
+                new_point = systems[name].points.get(point.id)
+                if new_point and "interface" in new_point.config:
+                    self._named[name, point.id] = new_point.config["interface"]
         self._configured = systems
         self._vips = vips_of(systems.values())
         self._adopt(None if self._subnets is None else self._current())
@@ -207,9 +225,11 @@ class InterfaceDetector:
         self._check_soon()
 
     def _breaks_tie(self, address: Address) -> bool:
+        """Return whether an address is a VIP while several interfaces share a subnet."""
         return bool(self._subnets and self._subnets.shared) and address.ip in self._vips
 
     def _interface(self, point: Point) -> str | None:
+        """Return the interface on which a data point is held, or else the detected one."""
         held = self._managed.by_point.get(point)
         return self._detected.get(point) if held is None else held.assignment.interface
 
@@ -229,42 +249,50 @@ class InterfaceDetector:
         return subnets_of(addresses, links, self._vips, kernel.outgoing, self._relied_on)
 
     def _update(self, *, patient: bool) -> None:
-        """Follow the network; if `patient`, give it `GRACE` to resolve a new problem by itself."""
+        """Detect the interfaces again, and report the changes.
+
+        :param patient: whether a network event is the cause. A new problem then gets `GRACE` to
+            resolve itself, and nothing is reported if the subnets are unchanged.
+        """
         subnets = self._current()
-        same = subnets == self._subnets
-        if patient and not same and self._has_new_problem(subnets):
+        unchanged = subnets == self._subnets
+        if patient and not unchanged and self._has_new_problem(subnets):
             self._timers.ensure(GRACE, self.evaluate)
             return
         self._timers.clear()
         if subnets.diverted:
             self._timers.start(RECHECK, self._check_soon)
-        if not same:
+        if not unchanged:
             self._adopt(subnets)
-        if not (same and patient):
+        if not (unchanged and patient):
             wanted = self._detected | self._named
             self._named = {}
-            holding = (at for at in wanted if at in self._managed)
-            self._changed([at for at in holding if wanted[at] != self._interface(at)])
+            held = (point for point in wanted if point in self._managed)
+            self._changed([point for point in held if wanted[point] != self._interface(point)])
 
     def _has_new_problem(self, subnets: Subnets) -> bool:
-        unaffected = (one for name, one in self._configured.items() if name not in self.problems)
+        unaffected = (
+            system for name, system in self._configured.items() if name not in self.problems
+        )
         return any(detect(system, subnets).problem for system in unaffected)
 
     def _adopt(self, subnets: Subnets | None) -> None:
+        """Detect all interfaces from these subnets; None means that they are not known yet."""
         before = self._detected
         self._detected = {}
         self._subnets = subnets
         systems = {}
         problems = {}
         for name, system in self._configured.items():
-            found = DetectedInterfaces({}, None) if subnets is None else detect(system, subnets)
-            self._detected |= {(name, id): on for id, on in found.interfaces.items()}
+            detected = DetectedInterfaces({}, None) if subnets is None else detect(system, subnets)
+            self._detected |= {
+                (name, datum): interface for datum, interface in detected.interfaces.items()
+            }
             # A held data point keeps its routes and its link monitoring without its subnet.
-            known = ((one.id, self._interface((name, one.id))) for one in without_interface(system))
-            held = {id: on for id, on in known if on is not None}
-            systems[name] = with_interfaces(system, {**held, **found.interfaces})
-            if found.problem is not None:
-                problems[name] = found.problem
+            held = self._current_interfaces(name, system)
+            systems[name] = with_interfaces(system, {**held, **detected.interfaces})
+            if detected.problem is not None:
+                problems[name] = detected.problem
         self.systems = systems
         self.problems = problems
         self._relied_on = {
@@ -272,7 +300,22 @@ class InterfaceDetector:
             for name in set(self._detected.values())
             if name in self._relied_on or not link_problem(name, self._kernel.links().get(name))
         }
-        _log_detected({at: on for at, on in self._detected.items() if before.get(at) != on})
+        _log_detected(
+            {
+                key: interface
+                for key, interface in self._detected.items()
+                if before.get(key) != interface
+            }
+        )
+
+    def _current_interfaces(self, name: str, system: System) -> dict[str, str]:
+        """Return the held or detected interface of a system's data points that name none."""
+        interfaces = {}
+        for point in without_interface(system):
+            interface = self._interface((name, point.id))
+            if interface is not None:
+                interfaces[point.id] = interface
+        return interfaces
 
 
 class DetectionMemory(Memory, frozen=True):
@@ -336,8 +379,8 @@ def _log_detected(interfaces: Mapping[Point, str]) -> None:
 @lru_cache(maxsize=256)
 def _lacks_interface(config: str) -> bool:
     with suppress(ValueError):  # `assignment` reports an invalid config
-        read = json.loads(config)
-        return isinstance(read, dict) and "interface" not in read
+        settings = json.loads(config)
+        return isinstance(settings, dict) and "interface" not in settings
     return False
 
 

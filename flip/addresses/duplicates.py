@@ -96,7 +96,7 @@ class DuplicateWatch:
         points = list(islice(self._unswept, AT_ONCE))
         if not points:
             watched = self._view.current.single_owner
-            self._unswept = iter([one for one in self._managed.by_point if one[0] in watched])
+            self._unswept = iter([point for point in self._managed.by_point if point[0] in watched])
             points = list(islice(self._unswept, AT_ONCE))
         if points:
             self._detector.verify(points)
@@ -104,6 +104,7 @@ class DuplicateWatch:
             self._probes.sweep()
 
     async def _identify(self, macs: list[str]) -> None:
+        """Look up the own IPs of the hosts with these MAC addresses, and then update the alarms."""
         for mac in macs:
             if mac not in self._own_ips:
                 try:
@@ -119,7 +120,7 @@ class DuplicateWatch:
     def _message(self, system: str) -> str | None:
         # A count would change the message, and log it again, for each of a thousand addresses.
         hosts = [
-            f"{self._name(mac)} also answers for {ips[0]}{' and others' if ips[1:] else ''}"
+            f"{self._name(mac)} also answers for {ips[0]}{' and others' if len(ips) > 1 else ''}"
             for mac, ips in self._found.get(system, {}).items()
         ]
         if not hosts:
@@ -127,6 +128,7 @@ class DuplicateWatch:
         return f"{system}: {few(hosts, NAMED)}, so clients may reach that host instead of this one"
 
     def _name(self, mac: str) -> str:
+        """Describe the host with a MAC address: as a server if it is one, or else by its IP."""
         ips = self._own_ips.get(mac, [])
         servers = {server.ip: id for id, server in self._view.current.config.servers.items()}
         for ip in ips:

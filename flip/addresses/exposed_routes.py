@@ -1,7 +1,10 @@
-"""Finds the host's routes that Linux would delete when a kernel lease expires.
+"""Warns about the host's routes that Linux would delete when a kernel lease expires.
 
-flip is not there to add them again, as `flip.kernel.addressing.device_routes` does after a release.
-It cannot keep them with a placeholder address either: one of scope "host" is listed first and so
+A kernel lease is the valid lifetime of a VIP. When an interface loses its last IPv4 address, Linux
+deletes all routes through it. After a release, `flip.kernel.addressing.device_routes` adds them
+again, but a lease expires when flip is not running.
+
+A placeholder address cannot keep the routes either: one of scope "host" is listed first and so
 takes the firewall's redirects, and a global one becomes the source.
 """
 
@@ -46,15 +49,22 @@ def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, st
     leased = set()
     for system in systems:
         expires = system.addressing and (system.exclusive or system.addressing.kernel_lease)
-        for ip, named in data_of(system):
+        for ip, vip in data_of(system):
             vips.add(ip)
-            place = place_of(named) if expires and ":" not in ip else None
-            if place and not system.points[named[1]].config.get("virtual_mac"):
+            _, datum, _ = vip
+            place = place_of(vip) if expires and ":" not in ip else None
+            if place and not system.points[datum].config.get("virtual_mac"):
                 leased.add((system.name, place.address.interface))
+    unnumbered = _without_host_address(table, vips)
+    return sorted((name, interface) for name, interface in leased if interface in unnumbered)
+
+
+def _without_host_address(table: Table, vips: Collection[str]) -> set[str]:
+    """Return the interfaces that have no IPv4 address, except VIPs and flip's other addresses."""
     numbered = {
-        one.interface
-        for one, assigned in table.addresses.items()
-        if one.version == 4
-        and not (one.ip in vips or assigned.marked or ip_address(one.ip) in ANCHORS)
+        address.interface
+        for address, assigned in table.addresses.items()
+        if address.version == 4
+        and not (address.ip in vips or assigned.marked or ip_address(address.ip) in ANCHORS)
     }
-    return sorted(one for one in leased if one[1] in table.links.keys() - numbered)
+    return table.links.keys() - numbered

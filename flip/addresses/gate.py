@@ -2,6 +2,9 @@
 
 With quorum, frames pass at once. Without it, `flip.addresses.passive_link` decides, and the kernel
 is kept from answering for a VIP that another host has.
+
+That is called *muting*. A *contested* VIP, which another host has too, is muted entirely. On a
+*deaf* link, where no neighbour answers, only the kernel's own requests from the VIPs are muted.
 """
 
 from __future__ import annotations
@@ -9,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 from random import Random
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
@@ -55,6 +58,13 @@ class Transmitter(Protocol):
         """Probe for another host that has an address."""
 
 
+class _Muting(NamedTuple):
+    """The addresses that are muted entirely, and those of which only the requests are muted."""
+
+    entirely: list[Address]
+    requests: list[Address]
+
+
 class AnnouncementGate:
     """A `Transmitter` that applies R10, and a `flip.kernel.interface.AddressObserver`.
 
@@ -76,8 +86,8 @@ class AnnouncementGate:
         self._links: dict[str, PassiveLink] = {}  # empty while this node has quorum
         self._view = view
         self._timers = Timers(clock)
-        self._muted: tuple[list[Address], list[Address]] = [], []
-        self._refusal: str | None = None
+        self._muted = _Muting([], [])  # what the kernel currently mutes
+        self._refusal: str | None = None  # why the last attempt to mute has failed
 
     def evaluate(self) -> None:
         """Start or stop checking links, after a change of quorum or configuration."""
@@ -96,16 +106,19 @@ class AnnouncementGate:
     @property
     def muted(self) -> set[str]:
         """The IPs for which the kernel does not answer."""
-        return {address.ip for address in self._muted[0]}
+        return {address.ip for address in self._muted.entirely}
 
     @property
     def problem(self) -> str | None:
         """Why the kernel answers for a VIP that another host has, or None if it does not."""
-        if self._refusal is None or not (contested := self._wanted()[0]):
+        if self._refusal is None:
+            return None
+        contested = self._wanted().entirely
+        if not contested:
             return None
         return (
             f"this node has no quorum, and draws traffic from another owner of {contested[0].ip}"
-            f"{' and others' if contested[1:] else ''}: {self._refusal}"
+            f"{' and others' if len(contested) > 1 else ''}: {self._refusal}"
         )
 
     def leave_muted(self) -> MutedVips | None:
@@ -204,7 +217,9 @@ class AnnouncementGate:
         links = self._kernel.links()
         names = {name for name in links if interface in (None, parent_of(name, links))}
         present = self._kernel.addresses()
-        return [one for one in present if one.interface in names and self._is_vip(one)]
+        return [
+            address for address in present if address.interface in names and self._is_vip(address)
+        ]
 
     def _is_vip(self, address: Address) -> bool:
         view = self._view.current
@@ -235,14 +250,15 @@ class AnnouncementGate:
         if self._links or any(self._muted):
             self._timers.start(0, self._mute)
 
-    def _wanted(self) -> tuple[list[Address], list[Address]]:
+    def _wanted(self) -> _Muting:
         """Return the addresses to mute entirely, and those whose requests to mute."""
         entirely = []
         requests = []
         for name, link in self._links.items():
             entirely += [address for address in link.contested if self._is_vip(address)]
-            requests += self._present(name) if link.deaf else []
-        return entirely, requests
+            if link.deaf:
+                requests += self._present(name)
+        return _Muting(entirely, requests)
 
     def _mute(self) -> None:
         self._timers.cancel(self._mute)
@@ -252,19 +268,19 @@ class AnnouncementGate:
         try:
             self._kernel.mute(entirely, requests)
         except AddressError as error:
-            self._muted = [], []
+            self._muted = _Muting([], [])
             self._report_refusal(str(error))
             self._timers.start(RETRY, self._mute)
             return
-        if entirely and not self._muted[0]:
+        if entirely and not self._muted.entirely:
             _log.warn(
                 "another host has {ip} and this node has no quorum, so it stops answering ARP and"
                 " neighbour discovery for the VIPs that both have",
                 ip=entirely[0].ip,
             )
-        elif self._muted[0] and not entirely:
+        elif self._muted.entirely and not entirely:
             _log.info("this node answers for all of its VIPs again")
-        self._muted = (entirely, requests)
+        self._muted = _Muting(entirely, requests)
         self._refusal = None
 
     def _report_refusal(self, refusal: str) -> None:

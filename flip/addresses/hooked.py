@@ -2,6 +2,9 @@
 
 While the node has no quorum, it listens on a socket, and `ip_up` leaves its announcements there
 (`flip.hooks.handover`). They then pass the same gate as those of the address provider.
+
+`ip_up` is the bundled hook that adds a VIP in systems without the provider. R10, in
+docs/internals/design.md, keeps a node without quorum from drawing traffic away from another owner.
 """
 
 from __future__ import annotations
@@ -85,7 +88,8 @@ class HookedAddresses:
         self._left_muted = muted
         self._reconciler: Reconciler | None = None
         self._port: Any = None
-        self._closing = self._refused = False
+        self._closing = False  # the socket's name is still in use
+        self._refused = False  # the gate could not start; not retried until quorum has returned
         self._timers = Timers(reactor)
         self._errors = UnexpectedErrors("preparing to probe", AddressError)
         self._kernel: Kernel | None = None
@@ -117,17 +121,20 @@ class HookedAddresses:
         """Return the systems whose `alive` is `ip_up`."""
         systems = self._reconciler.systems if self._reconciler is not None else {}
         return {
-            name: one.system
-            for name, one in systems.items()
-            if one.hooks["alive"].argv[-1:] == (str(OWN / "ip_up"),)
+            name: state.system
+            for name, state in systems.items()
+            if state.hooks["alive"].argv[-1:] == (str(OWN / "ip_up"),)
         }
 
     def _evaluate(self) -> None:
+        """Open, update or close the socket and the gate, to suit the quorum and configuration."""
         if self._reconciler is None or self._reconciler.readiness.has_quorum:
             self._refused = False
             self._close()
             return
-        if self._refused or all(one.system.provider for one in self._reconciler.systems.values()):
+        if self._refused or all(
+            state.system.provider for state in self._reconciler.systems.values()
+        ):
             return
         self._listen()
         if self.gate is not None and self._kernel is not None:
@@ -181,10 +188,10 @@ class HookedAddresses:
             self.gate = gate
             kernel.observe(gate)
             self._evaluate()
-            left = self._left_muted
+            left_muted = self._left_muted
             self._left_muted = None
-            if left is not None:
-                gate.resume(left)
+            if left_muted is not None:
+                gate.resume(left_muted)
             waiting = self._waiting
             self._waiting = {}
             gate.announce(waiting)
@@ -202,10 +209,10 @@ class HookedAddresses:
         port = self._port
         self.gate = self._kernel = self._port = None
         self._waiting.clear()
-        left = self._left_muted
+        left_muted = self._left_muted
         self._left_muted = None
-        if left is not None:
-            (kernel or self._connect()).end_muting(left.descriptor)
+        if left_muted is not None:
+            (kernel or self._connect()).end_muting(left_muted.descriptor)
         if gate is not None:
             gate.stop()
             self._view.set(self._config, {})

@@ -1,4 +1,8 @@
-"""The part of the address provider that the reconciler calls, and so needs before it is built."""
+"""The half of the address provider that changes this host's addresses.
+
+The reconciler calls it, so `flip.addresses.on_demand` builds it first. The other half,
+`flip.addresses.service`, needs the reconciler, and follows this one as a `HostObserver`.
+"""
 
 from __future__ import annotations
 
@@ -167,7 +171,7 @@ class HostAddresses:
 
 def set_address_alarm(alarm: ReportAlarm, code: AlarmCode, problem: str | None) -> None:
     """Raise an alarm about the provider as a whole, or clear it if `problem` is None."""
-    alarm(code, problem and f"addresses: {problem}")
+    alarm(code, f"addresses: {problem}" if problem else problem)
 
 
 class _Observers(list[HostObserver]):

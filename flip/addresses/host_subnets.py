@@ -1,6 +1,8 @@
 """Learns in which subnets of VIPs the hosts normally have addresses of their own.
 
 One host cannot tell a late address from an interface that is meant to have none, but its peers can.
+
+`flip.addresses.reply_routes` uses the result to decide whether a missing route is a fault.
 """
 
 from __future__ import annotations
@@ -53,12 +55,12 @@ class HostSubnets:
     def survey(self, needs: Sequence[RouteNeed]) -> None:
         """Publish the subnets of this host's addresses that contain a VIP of the same interface."""
         vips = self._view.current.cluster_vips
-        own = attachments(self._kernel.addresses(), self._kernel.links(), vips)
-        if (own, needs) == self._surveyed:
+        host_addresses = attachments(self._kernel.addresses(), self._kernel.links(), vips)
+        if (host_addresses, needs) == self._surveyed:
             return
-        self._surveyed = own, needs
+        self._surveyed = host_addresses, needs
         subnets = set()
-        for address in own:
+        for address in host_addresses:
             subnet = ip_network((address.ip, address.prefix), strict=False)
             if any(need.interface == address.interface and need.is_in(subnet) for need in needs):
                 subnets.add(subnet)

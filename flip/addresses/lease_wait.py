@@ -48,7 +48,7 @@ class LeaseWait:
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
         """Apply a new configuration, also to the waits that have begun."""
-        self._waits: dict[str, float] = {}
+        self._waits: dict[str, float] = {}  # seconds, by system
         for name, system in systems.items():
             addressing = system.addressing
             if addressing is not None and addressing.wait_for_lease:
@@ -69,8 +69,10 @@ class LeaseWait:
         if change.state is not State.DOWN:
             self._forget(member)
         elif member not in self._down and member != self._roster.me:
-            removing = sweep(sum(len((change.claims or {}).get(name, ())) for name in self._waits))
-            self._down[member] = self._clock.seconds() + removing
+            claims = change.claims or {}
+            claimed_points = sum(len(claims.get(name, ())) for name in self._waits)
+            # The wait starts later by the time that its kernel needs to remove that many addresses.
+            self._down[member] = self._clock.seconds() + sweep(claimed_points)
             self._schedule(member)
 
     def memory(self) -> LeaseWaitMemory:
@@ -119,6 +121,7 @@ class LeaseWait:
         return claims is None or datum in claims.get(system, {})
 
     def _over(self, member: str, system: str) -> None:
+        """End a wait; `member` only identifies the timer."""
         self._mark(system)
 
     def _forget(self, member: str) -> None:

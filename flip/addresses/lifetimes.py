@@ -2,6 +2,13 @@
 
 See docs/reference/lease-timing.md for the arithmetic, and docs/internals/leases.md for the safety
 argument for exclusive systems.
+
+- In an ordinary system, the lifetime is the `kernel_lease` setting, or infinite without one.
+- In an exclusive system, each data point has a *deadline*, which follows from the lease voters'
+  grants. Its addresses must expire earlier, by the *sweep*: the time that the kernel needs to
+  remove all addresses of the system.
+- With `shared_lease`, a system's addresses expire together with one loopback address, its *anchor*,
+  so that one renewal covers them all.
 """
 
 from __future__ import annotations
@@ -25,7 +32,8 @@ GRANTED = 4  # renewals per period that a grant covers, the same rate as for the
 SPREAD = 0.25  # maximum seconds between the deadlines of data points that are renewed together
 ANCHORS = IPv4Network("127.128.0.0/10")
 
-Terms = tuple[int | None, float | None, str | None]  # `valid`, `by` and `anchor` of an addition
+# The `valid`, `by` and `anchor` arguments of `flip.addresses.managed.Assignment.additions`.
+Terms = tuple[int | None, float | None, str | None]
 
 
 class Lifetimes:
@@ -60,7 +68,9 @@ class Lifetimes:
         for name, system in systems.items():
             if system.exclusive:
                 self._intervals[name] = LeaseTerms.of(system).permit / GRANTED
-        self._exclusive = {name: one.lease for name, one in systems.items() if one.exclusive}
+        self._exclusive_leases = {
+            name: system.lease for name, system in systems.items() if system.exclusive
+        }
         self.anchors = {
             name: self.anchors.get(name) or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
             for name, system in systems.items()
@@ -74,8 +84,9 @@ class Lifetimes:
 
     def disarm(self, point: Point) -> None:
         """Drop the deadline of a released data point."""
-        self._deadlines[point[0]].pop(point[1], None)
-        self._distinct.pop(point[0], None)
+        system, datum = point
+        self._deadlines[system].pop(datum, None)
+        self._distinct.pop(system, None)
 
     @property
     def armed(self) -> int:
@@ -102,9 +113,9 @@ class Lifetimes:
 
     def ends(self, system: str) -> set[float]:
         """Return the distinct times by which an exclusive system's addresses must expire."""
-        return {deadline - self._sweep(system) for deadline in self._in_order(system)}
+        return {deadline - self._sweep(system) for deadline in self._sorted_deadlines(system)}
 
-    def _in_order(self, system: str) -> list[float]:
+    def _sorted_deadlines(self, system: str) -> list[float]:
         if system not in self._distinct:
             self._distinct[system] = sorted(set(self._deadlines[system].values()))
         return self._distinct[system]
@@ -116,7 +127,7 @@ class Lifetimes:
         if deadline is None:
             return -math.inf
         shared = self._anchor(system) is not None
-        return (self._in_order(system)[0] if shared else deadline) - self._sweep(system)
+        return (self._sorted_deadlines(system)[0] if shared else deadline) - self._sweep(system)
 
     def _sweep(self, system: str) -> float:
         return sweep(len(self._deadlines[system]))
@@ -127,14 +138,14 @@ class Lifetimes:
 
     def exclusive(self, system: str) -> bool:
         """Return whether a system's lifetimes are derived from its grants."""
-        return system in self._exclusive
+        return system in self._exclusive_leases
 
     def valid(self, point: Point, now: float) -> int | None:
         """Return the valid lifetime, in whole seconds, for an address added now; None: infinite.
 
         :raises HookFailed: an exclusive data point's grants end too soon.
         """
-        if point[0] not in self._exclusive:
+        if point[0] not in self._exclusive_leases:
             lease = self._leases.get(point[0])
             return math.floor(max(lease, self.until - now)) if lease else None
         left = self._end(point) - now
@@ -145,11 +156,11 @@ class Lifetimes:
                 else "address: no valid lease"
             )
         # After a change to a shorter lease, grants outlast the lifetimes that its margin covers.
-        return math.floor(min(left, self._exclusive[point[0]]))
+        return math.floor(min(left, self._exclusive_leases[point[0]]))
 
     def by(self, point: Point) -> float | None:
         """Return the time by which a data point's addresses must expire, or None if unbounded."""
-        return self._end(point) if point[0] in self._exclusive else None
+        return self._end(point) if point[0] in self._exclusive_leases else None
 
     def bounds(self, point: Point) -> tuple[float | None, str | None]:
         """Return the `by` and `anchor` values for adding a data point's addresses."""
@@ -163,12 +174,13 @@ class Lifetimes:
         common: dict[str, Terms] = {}
 
         def terms(point: Point) -> Terms:
-            found = common.get(point[0])
-            if found is None:
-                found = self.valid(point, now), *self.bounds(point)
-                if not self.exclusive(point[0]):
-                    common[point[0]] = found
-            return found
+            system = point[0]
+            point_terms = common.get(system)
+            if point_terms is None:
+                point_terms = self.valid(point, now), *self.bounds(point)
+                if not self.exclusive(system):
+                    common[system] = point_terms
+            return point_terms
 
         return terms
 
@@ -176,10 +188,14 @@ class Lifetimes:
         """Return the data point whose deadline bounds a joint renewal; None: renew separately."""
         if self._is_unshared(system):
             return None
-        if system in self.anchors or len(self._in_order(system)) <= 1:
+        if system in self.anchors or len(self._sorted_deadlines(system)) <= 1:
             return next(points)
-        ends = {self._end(point): point for point in points}
-        return ends[min(ends)] if max(ends) - min(ends) <= SPREAD else None
+        points_by_end = {self._end(point): point for point in points}
+        return (
+            points_by_end[min(points_by_end)]
+            if max(points_by_end) - min(points_by_end) <= SPREAD
+            else None
+        )
 
     def exact(self, deadline: float, now: float) -> float | None:
         """Return when to renew so that the lifetime ends just before a deadline.
@@ -190,5 +206,5 @@ class Lifetimes:
         left = deadline - now
         if left < SHORTEST:
             return None
-        beyond = left - math.floor(left)
-        return None if beyond <= 2 * LEAD else now + beyond - LEAD
+        fraction = left - math.floor(left)
+        return None if fraction <= 2 * LEAD else now + fraction - LEAD

@@ -1,4 +1,9 @@
-"""Watches the links, routes and settings that would keep VIPs, or their shared lease, dead."""
+"""Watches the host's links, routes and kernel settings for what would keep VIPs from answering.
+
+`LinkMonitor` makes this node ineligible for a system while one of its interfaces is unusable, or
+while a setting or a missing route is an *obstacle* to its VIPs. A *flaw* is a lesser problem, which
+only raises an alarm. `SharedLeaseCheck` watches the settings that `shared_lease` depends on.
+"""
 
 from __future__ import annotations
 
@@ -66,18 +71,20 @@ class SharedLeaseCheck:
     def _check(self) -> None:
         for name, anchor in self._lifetimes.anchors.items():
             present = sorted(self._kernel.links().keys() & self._interfaces.get(name, ()))
-            obstacles = (self._kernel.anchor_obstacle(one, anchor) for one in present)
+            obstacles = (self._kernel.anchor_obstacle(interface, anchor) for interface in present)
             reason = self._suspend(name) or next(filter(None, obstacles), None)
-            message = reason and (
-                f"{name}: shared_lease is not in effect because {reason}; each address is renewed"
-                " separately"
-            )
+            message = None
+            if reason:
+                message = (
+                    f"{name}: shared_lease is not in effect because {reason}; each address is"
+                    " renewed separately"
+                )
             self._alarm(AlarmCode.LEASE_NOT_SHARED, message, name)
 
     def _suspend(self, name: str) -> str | None:
         """Keep a system from using its anchor if a VIP would not answer then, and return why."""
-        found = map(self._kernel.sharing_obstacle, self._vips.get(name, ()))
-        reason = next(filter(None, found), None)
+        obstacles = map(self._kernel.sharing_obstacle, self._vips.get(name, ()))
+        reason = next(filter(None, obstacles), None)
         if reason is None:
             self._lifetimes.unshared.discard(name)
         else:
@@ -87,6 +94,8 @@ class SharedLeaseCheck:
 
 class LinksMemory(Memory, frozen=True):
     """The interfaces that have a problem.
+
+    It is the state of `LinkMonitor` that survives a graceful restart.
 
     :ivar causes: the system, interface and message of each exclusion.
     :ivar problems: the interface, problem and beginning of each that was reported.
@@ -136,8 +145,9 @@ class LinkMonitor:
         self._eligibility = eligibility
         self._recovered = recovered
         self._events = events
-        self._known: dict[str, Link] = {}
-        self._initialized = self._resumed = False
+        self._known: dict[str, Link] = {}  # as of the last notification
+        self._initialized = False  # `evaluate` has run
+        self._resumed = False  # the previous run's state was restored before that
         self._lost: dict[str, float] = {}  # see `LinksMemory`
         self._timers = Timers(clock)
         self._causes: dict[tuple[str, str], str] = {}  # by system and interface
@@ -153,8 +163,8 @@ class LinkMonitor:
         """Apply a new configuration."""
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
         self._vips = {
-            name: known
-            for name, known in self._vips.items()
+            name: vips
+            for name, vips in self._vips.items()
             if systems.get(name) is self._systems[name]
         }
         self._systems = systems
@@ -186,7 +196,8 @@ class LinkMonitor:
         if self._initialized:  # the kernel has answered at once, before these subnets were known
             self._check_settings()
             return
-        self._resumed, self._lost = True, dict(memory.lost)
+        self._resumed = True
+        self._lost = dict(memory.lost)
         self._problems = {name: (problem, since) for name, problem, since in memory.problems}
         for system, name, cause in memory.causes:
             if system in self._systems:  # a detected interface is not known yet
@@ -221,7 +232,7 @@ class LinkMonitor:
                 if name in self._lost or name not in self._problems
             }
         self._check_settings()
-        for name in sorted({one for some in self._interfaces.values() for one in some}):
+        for name in sorted({name for names in self._interfaces.values() for name in names}):
             self.link_changed(name, self._known.get(name))
 
     def without_route(self, systems: Mapping[str, System]) -> set[str]:
@@ -274,6 +285,7 @@ class LinkMonitor:
         self._update_eligibility((system, name), cause or self._port_cause(system, link))
 
     def _check_settings(self) -> None:
+        """Update each system's obstacle and flaw from the host's settings and routes."""
         for name, system in self._systems.items():
             if name not in self._vips:
                 self._vips[name] = vips_by_interface(system)
@@ -285,15 +297,15 @@ class LinkMonitor:
         for name, system in self._systems.items():
             excluded = name in self._obstacles
             no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
-            found = map(self._kernel.setting_obstacle, self._vips[name])
-            self._update_obstacle(name, next(filter(None, found), no_route))
-            found = map(self._kernel.setting_flaw, self._vips[name])
-            doubt = self._reply_routes.flaw(system, needs[name])
-            self._update_flaw(name, next(filter(None, found), doubt))
+            obstacles = map(self._kernel.setting_obstacle, self._vips[name])
+            self._update_obstacle(name, next(filter(None, obstacles), no_route))
+            flaws = map(self._kernel.setting_flaw, self._vips[name])
+            route_flaw = self._reply_routes.flaw(system, needs[name])
+            self._update_flaw(name, next(filter(None, flaws), route_flaw))
 
     def _update_flaw(self, system: str, flaw: str | None) -> None:
         if flaw != self._flaws.pop(system, None):
-            self._alarm(AlarmCode.HOST_SETTING, flaw and f"{system}: {flaw}", system)
+            self._alarm(AlarmCode.HOST_SETTING, f"{system}: {flaw}" if flaw else flaw, system)
         if flaw is not None:
             self._flaws[system] = flaw
 
@@ -363,10 +375,11 @@ def interfaces(system: System, version: int | None = None) -> frozenset[str]:
     """Return the interfaces of a system's addresses, optionally of one IP version only."""
 
     def selected(members: Iterable[str]) -> bool:
-        return any(version in (None, 6 if ":" in one else 4) for one in members)
+        versions = (6 if ":" in member else 4 for member in members)
+        return any(version in (None, member_version) for member_version in versions)
 
     configs = [point.config for point in system.special.values() if selected(point.members)]
-    if not system.data or selected(one for one in system.data if one not in system.special):
+    if not system.data or selected(datum for datum in system.data if datum not in system.special):
         configs.append(system.config)
     return frozenset(config["interface"] for config in configs if "interface" in config)
 
@@ -378,12 +391,12 @@ def is_unwatched(system: System, interface: str) -> bool:
 
 def vips_by_interface(system: System) -> list[InterfaceVips]:
     """Return a system's VIPs by interface and macvlan, except those whose interface is unknown."""
-    plain = tuple(one for one in system.data if one not in system.special)
+    plain = tuple(datum for datum in system.data if datum not in system.special)
     groups = [(point.members, point.config) for point in system.special.values()]
-    found: dict[tuple[str, Macvlan | None], list[Address]] = {}
+    by_place: dict[tuple[str, Macvlan | None], list[Address]] = {}
     for members, config in ((plain, system.config), *groups):
         with suppress(HookFailed):  # the acquisition reports it
             if members and "interface" in config:
                 parsed = assignment(members, as_json(config))
-                found.setdefault((parsed.interface, parsed.macvlan), []).extend(parsed.addresses)
-    return [InterfaceVips(*place, addresses) for place, addresses in found.items()]
+                by_place.setdefault((parsed.interface, parsed.macvlan), []).extend(parsed.addresses)
+    return [InterfaceVips(*place, addresses) for place, addresses in by_place.items()]

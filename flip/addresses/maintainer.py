@@ -1,4 +1,9 @@
-"""Renews the valid lifetimes of held addresses, and restores missing ones."""
+"""Renews the valid lifetimes of held addresses, and restores missing ones.
+
+`flip.addresses.renewals` decides when to renew, and `flip.addresses.repair` when to restore. Both
+are the same request to the kernel: adding an address that is present only sets its lifetime. The
+error ETIME means that a request was too late for the deadline of an exclusive data point.
+"""
 
 from __future__ import annotations
 
@@ -95,7 +100,7 @@ class AddressMaintainer:
         ]
         if not additions:
             return succeed(None)
-        applied = self._kernel.apply([addition for some in additions for addition in some])
+        applied = self._kernel.apply([addition for batch in additions for addition in batch])
         return applied.addCallbacks(
             lambda errors: self._renewed(errors, renewed, now),
             lambda failure: self._batch_failed(renewed, failure),
@@ -107,13 +112,14 @@ class AddressMaintainer:
         :param first: the data point with the earliest deadline.
         """
         now = self._clock.seconds()
-        valid, (by, anchor) = self._lifetimes.valid(first, now), self._lifetimes.bounds(first)
+        valid = self._lifetimes.valid(first, now)
+        by, anchor = self._lifetimes.bounds(first)
         ends = None if valid is None else now + valid
         term = group.term
         renewal = group.renewal = group.renewal or Renewal(
             addition
-            for one in group.each
-            for addition in one.assignment.additions(valid, by, anchor)
+            for held in group.each
+            for addition in held.assignment.additions(valid, by, anchor)
         )
         renewal.valid = valid
         renewal.by = by
@@ -121,11 +127,11 @@ class AddressMaintainer:
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
             if any(errors):
-                for one in group.each:
-                    if one.term is term:
-                        self._managed.ungroup(one)
-                        one.term = LifetimeTerm(term.ends)
-                self._renewed(errors, [(one, valid) for one in group.each], now)
+                for held in group.each:
+                    if held.term is term:
+                        self._managed.ungroup(held)
+                        held.term = LifetimeTerm(term.ends)
+                self._renewed(errors, [(held, valid) for held in group.each], now)
             else:
                 term.ends = ends
                 term.asked = -math.inf
@@ -157,20 +163,29 @@ class AddressMaintainer:
         renewed: Sequence[tuple[ManagedPoint, int | None]],
         sent_at: float,
     ) -> None:
-        at = 0
+        """Record the results of a renewal, and announce the addresses that it has restored.
+
+        :param errors: one entry for each address, in the order of `renewed`.
+        :param renewed: each data point, with the valid lifetime that was requested.
+        """
+        offset = 0
         restored: list[ManagedPoint] = []
         for held, valid in renewed:
             addresses = held.assignment.addresses
-            own = errors[at : at + len(addresses)]
-            at = at + len(addresses)
+            point_errors = errors[offset : offset + len(addresses)]
+            offset += len(addresses)
             if self._managed.by_point.get(held.point) is not held:
                 # Released in the meantime; the removal was queued behind this batch.
                 continue
             held.term.asked = -math.inf
-            if any(error and error.errno == ETIME for error in own):
+            if any(error and error.errno == ETIME for error in point_errors):
                 self._roll_back(held)
                 continue
-            refused = {one: error for one, error in zip(addresses, own, strict=True) if error}
+            refused = {
+                address: error
+                for address, error in zip(addresses, point_errors, strict=True)
+                if error
+            }
             if not refused:  # otherwise the failed address keeps its previous expiry
                 held.term.ends = None if valid is None else sent_at + valid
             if held.missing - refused.keys():
@@ -206,15 +221,18 @@ class AddressMaintainer:
         self._report()
 
     def _report(self) -> None:
+        """Raise or clear the alarm about failing renewals, and schedule their retry."""
         for point in [point for point in self._failing if point not in self._managed]:
             del self._failing[point]
         if not self._failing:
             self._alarm(None)
             return
-        few = [f"{datum}: {why}" for (_, datum), why in list(self._failing.items())[:LISTED]]
-        rest = len(self._failing) - len(few)
+        listed = [
+            f"{datum}: {reason}" for (_, datum), reason in list(self._failing.items())[:LISTED]
+        ]
+        rest = len(self._failing) - len(listed)
         more = f"; and {rest} more" if rest else ""
-        self._alarm(f"cannot renew {'; '.join(few)}{more}")
+        self._alarm(f"cannot renew {'; '.join(listed)}{more}")
         self._timers.ensure(RETRY, self._try_again)
 
     def _try_again(self) -> None:

@@ -1,4 +1,15 @@
-"""Maps data points to kernel addresses, and tracks which of them this node holds."""
+"""Maps data points to kernel addresses, and tracks which of them this node holds.
+
+A data point is an entry of a system's `data`. A `Point` identifies it as (system, name), and its
+*members* are its VIPs. `assignment` parses them into the addresses that the kernel gets.
+
+`ManagedAddresses` is the table of held data points, which all parts of the address provider share.
+An address can have a *valid lifetime*, after which the kernel removes it unless flip renews it. To
+renew thousands of addresses cheaply, data points are gathered into a `LifetimeGroup`, and then
+share one `LifetimeTerm` object. A data point that leaves its group is not removed from it at once:
+the group is only marked as no longer `whole`, and `flip.addresses.renewals` replaces it with its
+`remainder` before the next renewal.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +41,7 @@ from flip.kernel.interface import (
 
 CACHE_SIZE = 10_000  # cached assignments; parsing one takes longer than applying it
 _BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
-_PLAIN = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address in canonical form
+_CANONICAL_IPV4 = re.compile(r"\.".join([_BYTE] * 4))  # an IPv4 address in canonical form
 
 
 @dataclass(slots=True, eq=False)
@@ -62,8 +73,10 @@ class ManagedPoint:
 class LifetimeGroup:
     """Held data points of one system that share a lifetime and are renewed together.
 
+    :ivar each: the data points that joined the group, including any that have left since.
+    :ivar term: the shared lifetime; each of them has this same object as its `term`.
     :ivar whole: whether all of them are still held, and none is in `ManagedAddresses.ungrouped`.
-    :ivar renewal: the last renewal, for reuse.
+    :ivar renewal: the last renewal request, which is reused because it is costly to build.
     """
 
     each: tuple[ManagedPoint, ...]
@@ -85,7 +98,7 @@ class ManagedAddresses:
         self.ungrouped: defaultdict[str, dict[Point, None]] = defaultdict(dict)
         self.incomplete: set[Point] = set()
         self._points: dict[Point, ManagedPoint] = {}
-        self._owners: dict[Address, Point] = {}
+        self._owners: dict[Address, Point] = {}  # the data point that each address belongs to
 
     def __getitem__(self, point: Point) -> ManagedPoint:
         return self._points[point]
@@ -118,7 +131,7 @@ class ManagedAddresses:
         held = self._points.pop(point, None)
         if held is None:
             return
-        self._leave(held)
+        self._mark_group_broken(held)
         self.ungrouped[point[0]].pop(point, None)
         self.incomplete.discard(point)
         for address in held.assignment.addresses:
@@ -136,20 +149,22 @@ class ManagedAddresses:
 
     def join(self, system: str, each: tuple[ManagedPoint, ...]) -> LifetimeGroup:
         """Group data points under one lifetime, the earliest of theirs."""
-        group = LifetimeGroup(each, _earliest(each))
-        for one in each:
-            self._leave(one)
-            one.term = group.term
-            self.ungrouped[system].pop(one.point, None)
+        group = LifetimeGroup(each, _earliest_term(each))
+        for held in each:
+            self._mark_group_broken(held)
+            held.term = group.term
+            self.ungrouped[system].pop(held.point, None)
         self.groups[system].append(group)
         return group
 
     def merge(self, system: str) -> None:
         """Merge all groups of a system into one, with the earliest of their lifetimes."""
         groups = self.groups[system]
-        merged = LifetimeGroup(tuple(chain(*(group.each for group in groups))), _earliest(groups))
-        for one in merged.each:
-            one.term = merged.term
+        points = tuple(chain(*(group.each for group in groups)))
+        merged = LifetimeGroup(points, _earliest_term(groups))
+        for held in points:
+            held.term = merged.term
+        # The earlier renewal requests can be reused only if every group has one.
         additions = [group.renewal.additions for group in groups if group.renewal is not None]
         if len(additions) == len(groups):
             merged.renewal = Renewal(chain(*additions))
@@ -157,17 +172,19 @@ class ManagedAddresses:
 
     def remainder(self, group: LifetimeGroup) -> LifetimeGroup | None:
         """Return a group without its released and separated data points, or None if empty."""
-        ungrouped = self.ungrouped[group.each[0].point[0]]
-        each = (one for one in group.each if self._points.get(one.point) is one)
-        left = tuple(one for one in each if one.point not in ungrouped)
-        return LifetimeGroup(left, group.term) if left else None
+        system, _ = group.each[0].point
+        ungrouped = self.ungrouped[system]
+        still_held = (held for held in group.each if self._points.get(held.point) is held)
+        points = tuple(held for held in still_held if held.point not in ungrouped)
+        return LifetimeGroup(points, group.term) if points else None
 
     def ungroup(self, held: ManagedPoint) -> None:
         """Take a data point out of its group, to be renewed individually."""
-        self._leave(held)
+        self._mark_group_broken(held)
         self.ungrouped[held.point[0]][held.point] = None
 
-    def _leave(self, held: ManagedPoint) -> None:
+    def _mark_group_broken(self, held: ManagedPoint) -> None:
+        """Note that a data point is leaving its group, which is the one that shares its term."""
         for group in self.groups[held.point[0]]:
             if group.term is held.term:
                 group.whole = False
@@ -178,9 +195,12 @@ class ManagedAddresses:
         return None if point is None else self._points.get(point)
 
     def unusable(self, there: Mapping[Address, Assigned]) -> set[Point]:
-        """Return the data points that have an address which is absent or does not answer."""
-        found = zip(self._owners.values(), map(there.get, self._owners), strict=True)
-        return {point for point, assigned in found if assigned is None or not assigned.serving}
+        """Return the data points that have an address which is absent or does not answer.
+
+        :param there: the addresses that the kernel has.
+        """
+        states = zip(self._owners.values(), map(there.get, self._owners), strict=True)
+        return {point for point, assigned in states if assigned is None or not assigned.serving}
 
     def is_valid(self, address: Address, now: float) -> bool:
         """Return whether an address is held and cannot have expired by `now`.
@@ -191,8 +211,9 @@ class ManagedAddresses:
         return held is not None and (held.term.ends is None or now < held.term.ends)
 
 
-def _earliest(held: Iterable[ManagedPoint | LifetimeGroup]) -> LifetimeTerm:
-    ends = (one.term.ends for one in held if one.term.ends is not None)
+def _earliest_term(holders: Iterable[ManagedPoint | LifetimeGroup]) -> LifetimeTerm:
+    """Return a new term that ends with the first of these data points or groups."""
+    ends = (holder.term.ends for holder in holders if holder.term.ends is not None)
     return LifetimeTerm(min(ends, default=None))
 
 
@@ -222,16 +243,25 @@ class Assignment(NamedTuple):
     def additions(
         self, valid: int | None, by: float | None, anchor: str | None
     ) -> list[AddAddress]:
-        """Return the changes that add or renew all addresses, to expire no later than `by`."""
+        """Return the changes that add or renew all addresses, to expire no later than `by`.
+
+        :param valid: the valid lifetime in seconds; None: infinite.
+        :param by: the deadline, in an exclusive system; otherwise None.
+        :param anchor: the address whose lifetime they share; see `flip.addresses.lifetimes`.
+        """
         label = self.label
         macvlan = self.macvlan
         return [
-            AddAddress(one, valid, label if one.version == 4 else None, by, True, anchor, macvlan)
-            for one in self.addresses
+            AddAddress(
+                address, valid, label if address.version == 4 else None, by, True, anchor, macvlan
+            )
+            for address in self.addresses
         ]
 
 
-class _Place(NamedTuple):
+class _AddressSettings(NamedTuple):
+    """The part of an `Assignment` that comes from the config, and is the same for all members."""
+
     interface: str
     prefix: int | None
     label: str | None
@@ -250,9 +280,9 @@ def assignment(members: tuple[str, ...], config: str) -> Assignment:
     :raises HookFailed: a member is not an IP address, or the config has no interface. A journal
         entry may have been written by a different flip.
     """
-    place = _place(config)
-    addresses = tuple(placed(one, place.interface, place.prefix) for one in members)
-    return Assignment(addresses, place.label, place.resets, place.macvlan)
+    settings = _parse_settings(config)
+    addresses = tuple(placed(member, settings.interface, settings.prefix) for member in members)
+    return Assignment(addresses, settings.label, settings.resets, settings.macvlan)
 
 
 def placed(member: str, interface: str, prefix: int | None) -> Address:
@@ -261,42 +291,53 @@ def placed(member: str, interface: str, prefix: int | None) -> Address:
     :param prefix: the prefix length to use if `member` has none.
     :raises HookFailed: the member is not an IP address.
     """
-    if _PLAIN.fullmatch(member):  # the common case; `ipaddress` takes ten times as long
+    if _CANONICAL_IPV4.fullmatch(member):  # the common case; `ipaddress` takes ten times as long
         return Address(interface, member, min(prefix or 32, 32))
     try:
-        ip, own = _read(member)
+        ip, member_prefix = _parse_member(member)
     except ValueError as error:
         raise HookFailed(f"address: {error}") from None
     longest = ip.max_prefixlen
-    return Address(interface, str(ip), min(own or prefix or longest, longest))
+    return Address(interface, str(ip), min(member_prefix or prefix or longest, longest))
 
 
-def _read(member: str) -> tuple[IPv4Address | IPv6Address, int | None]:
+def _parse_member(member: str) -> tuple[IPv4Address | IPv6Address, int | None]:
+    """Return a member's IP address, and its prefix length if it has one."""
     if "/" not in member:  # `ip_interface` takes four times as long
         return ip_address(member), None
-    read = ip_interface(member)
-    return read.ip, read.network.prefixlen
+    parsed = ip_interface(member)
+    return parsed.ip, parsed.network.prefixlen
 
 
 @lru_cache(maxsize=256)
-def _place(config: str) -> _Place:
+def _parse_settings(config: str) -> _AddressSettings:
     try:
-        read = json.loads(config)
-        interface, prefix, label = (read.get(key) for key in ("interface", "prefix", "label"))
+        settings = json.loads(config)
+        interface = settings.get("interface")
+        prefix = settings.get("prefix")
+        label = settings.get("label")
     except (ValueError, AttributeError):
         raise HookFailed(f"address: the config is not a JSON object: {config!r:.200}") from None
     if not isinstance(interface, str) or not interface:
         raise HookFailed("address: the config does not specify an interface")
-    macvlan = macvlan_of(interface, read.get("virtual_mac"))
-    interface = interface if macvlan is None else macvlan.name
-    name = label if isinstance(label, str) else default_label(interface) or ""
-    return _Place(
-        interface,
-        int(prefix) if isinstance(prefix, int | float) else None,
-        name if label is not False and label_fits(interface, name) else None,
-        read.get("reset_connections") is not False,
-        macvlan,
+    macvlan = macvlan_of(interface, settings.get("virtual_mac"))
+    if macvlan is not None:
+        interface = macvlan.name
+    return _AddressSettings(
+        interface=interface,
+        prefix=int(prefix) if isinstance(prefix, int | float) else None,
+        label=_choose_label(interface, label),
+        resets=settings.get("reset_connections") is not False,
+        macvlan=macvlan,
     )
+
+
+def _choose_label(interface: str, configured: object) -> str | None:
+    """Return the IPv4 label for a `label` setting, or None if it is off or does not fit."""
+    if configured is False:
+        return None
+    label = configured if isinstance(configured, str) else (default_label(interface) or "")
+    return label if label_fits(interface, label) else None
 
 
 def macvlan_of(parent: str, virtual_mac: object) -> Macvlan | None:

@@ -85,8 +85,10 @@ class OnDemandAddresses:
         if self.service is not None:
             self.service.switch(config, systems)
             return self.service.guard
-        held = self._journal.held()
-        self._configs = {one.config for one in held if Hook.of_record(one.down).provided}
+        records = self._journal.held()
+        self._configs = {
+            record.config for record in records if Hook.of_record(record.down).provided
+        }
         if self._kernel is None or not (systems or self._configs):
             return None
         from flip.addresses.host import HostAddresses
@@ -95,7 +97,7 @@ class OnDemandAddresses:
             self._clock,
             self._kernel(),
             systems,
-            {(one.system, one.datum) for one in held},
+            {(record.system, record.datum) for record in records},
             rng=self._rng,
             batch=self._journal.batch,
             alarm=self._alarm,

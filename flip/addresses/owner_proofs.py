@@ -5,6 +5,9 @@ A proof needs the cluster key and the challenge's nonce, so it comes from the ru
 
 Two nodes never accept each other's proofs. A node that sends one discards its own challenges, and
 a node that has accepted one sends none. Each proof would thus have to precede the other.
+
+A *witness pair* is a cluster of two nodes with a witness. If gossip between them fails, both can
+have quorum. `flip.addresses.yielding` then uses the proofs to leave each VIP to one of them.
 """
 
 from __future__ import annotations
@@ -39,6 +42,12 @@ _log = Logger()
 
 
 class _Challenge(NamedTuple):
+    """A challenge that awaits its proof.
+
+    :ivar sent: when it was sent.
+    :ivar was_held: whether this node held the data point then.
+    """
+
     point: Point
     assignment: Assignment
     sent: float
@@ -114,6 +123,7 @@ class OwnerProofs:
         return [name for name, proven in self._kept.items() if proven > oldest]
 
     def _heard(self, interface: str, ip: str, data: bytes) -> None:
+        """Handle a token from the link: a proof for a pending challenge, or a challenge."""
         self._discard(self._has_expired)
         for nonce, challenge in self._challenges.items():
             if challenge.assignment.addresses[0].ip != ip:
@@ -145,6 +155,7 @@ class OwnerProofs:
         return holding is not None and holding.begun and holding.error is None
 
     def _answer(self, held: ManagedPoint, token: ProofToken) -> None:
+        """Send a proof, if this node serves the data point and is not outranked."""
         rank = self._rank(held.point)
         if not self._serves(held) or token.rank.beats(rank):
             return
@@ -166,6 +177,7 @@ class OwnerProofs:
         return is_valid and self._reconciler.readiness.check_quorum()
 
     def _rank(self, point: Point) -> OwnerRank:
+        """Return this node's right to a data point; its tenure is in ms, and 0 if not held."""
         name, datum = point
         eligibility = self._reconciler.eligibility
         if point in self._managed:  # a node that is not ready cannot acquire, but still serves

@@ -4,6 +4,10 @@ A check probes a batch of addresses `ROUNDS` times. Each round ends with a reque
 so a link that has lost the probes or their replies is likely to lose that answer too. Whatever is
 waiting for an address is sent right after a check in which every neighbour request was answered
 and no probe was. No result is kept for a later announcement.
+
+An address is *urgent* if it is to be checked before the others. It is *contested* from another
+host's answer until that host has missed `SILENT` checks. `flip.addresses.gate` has one
+`PassiveLink` for each link, and mutes the contested addresses.
 """
 
 from __future__ import annotations
@@ -23,7 +27,8 @@ from flip.log import Logger
 from flip.timers import Timers
 
 ROUNDS = 2  # probes per address and check
-AT_ONCE, ROUTINE = 20, 5  # addresses per check, and the share of those that nothing waits for
+AT_ONCE = 20  # addresses per check
+ROUTINE = 5  # places in each check that are reserved for the routine pass over all addresses
 NEIGHBOURS = 8  # asked together
 PAUSE = 0.2  # minimum seconds between two checks
 # Seconds between routine checks. The variation separates two owners that have both muted an
@@ -70,23 +75,24 @@ class NeighbourCheck:
         cached = await self._kernel.neighbours_on(self._interface)
         config = self._view.current.config
         peers = (server.ip for id, server in config.servers.items() if id != config.id)
-        known = dict.fromkeys([*cached, *peers])
-        new = [ip for ip in known if ip not in self._asked and not self._kernel.places(ip)]
-        order = [*new, *(ip for ip in self._asked if ip in known)]
+        candidates = dict.fromkeys([*cached, *peers])
+        new = [ip for ip in candidates if ip not in self._asked and not self._kernel.places(ip)]
+        order = [*new, *(ip for ip in self._asked if ip in candidates)]
         self._asked = dict.fromkeys([*order[NEIGHBOURS:], *order[:NEIGHBOURS]])
         return order[:NEIGHBOURS]
 
     def _sources(self) -> dict[int, str]:
         """Return one of the host's own IPs on the link for each IP version, link-local if any."""
-        own = [
+        host_addresses = [
             address
             for address, assigned in self._kernel.addresses().items()
             if address.interface == self._interface
             and assigned.serving
             and not (assigned.marked or address.ip in self._view.current.vips)
         ]
-        own.sort(key=lambda address: not address.ip.startswith("fe80:"))
-        return {address.version: address.ip for address in reversed(own)}
+        host_addresses.sort(key=lambda address: not address.ip.startswith("fe80:"))
+        # In reverse, so that the first address of each version wins.
+        return {address.version: address.ip for address in reversed(host_addresses)}
 
     def _request(self, ip: str, sources: dict[int, str]) -> Deferred[str | None]:
         # A neighbour that is just configuring its address takes a request without a source for a
@@ -152,9 +158,10 @@ class PassiveLink:
         first = not self.contested
         new = address not in self.contested
         self._answered.add(address)
-        self.contested[address] = self._unanswered_checks = 0
+        self.contested[address] = 0
+        self._unanswered_checks = 0
         if first:  # a host that took over one address has probably taken over the others
-            self.hasten(one for one in self._vips() if one != address)
+            self.hasten(vip for vip in self._vips() if vip != address)
         if new:
             self._changed()
 
@@ -180,7 +187,7 @@ class PassiveLink:
     def _schedule(self) -> None:
         if not self._timers.stopped:
             self._timers.start(self._rng.uniform(*IDLE), self._begin)
-            self.hasten(())
+            self.hasten(())  # start earlier if urgent addresses are waiting
 
     async def _check(self) -> None:
         self._earliest = self._clock.seconds() + PAUSE
@@ -190,28 +197,38 @@ class PassiveLink:
             self._set_unheard(DEAF)
             return
         self._answered.clear()
+        if not batch:
+            return
         heard = True
-        for _ in range(ROUNDS if batch else 0):
-            heard &= await self._round([one for one in batch if one not in self._answered])
+        for _ in range(ROUNDS):
+            heard &= await self._round(self._unanswered(batch))
             if self._timers.stopped:
                 return
-        if batch:
-            self._set_unheard(0 if heard else self._unheard + 1)
-            silent = [one for one in batch if one not in self._answered]
-            self._count_misses(silent)
-            self._send(silent if heard else ())
+        self._set_unheard(0 if heard else self._unheard + 1)
+        silent = self._unanswered(batch)
+        self._count_misses(silent)
+        self._send(silent if heard else ())
         for address in batch:
             self._refreshes.pop(address, None)
 
-    def _next_batch(self) -> list[Address]:
-        present = self._kernel.addresses()
+    def _unanswered(self, batch: Iterable[Address]) -> list[Address]:
+        return [address for address in batch if address not in self._answered]
+
+    def _forget_absent(self, present: Collection[Address]) -> None:
+        """Drop all state of the addresses that are no longer on this host."""
         for waiting in (self._announcements, self._refreshes, self._urgent):
-            for address in [one for one in waiting if one not in present]:
+            for address in [address for address in waiting if address not in present]:
                 del waiting[address]
-        if gone := [one for one in self.contested if one not in present]:
-            for address in gone:
-                del self.contested[address]
+        gone = [address for address in self.contested if address not in present]
+        for address in gone:
+            del self.contested[address]
+        if gone:
             self._changed()
+
+    def _next_batch(self) -> list[Address]:
+        """Take the addresses for one check off the queues, the urgent ones first."""
+        present = self._kernel.addresses()
+        self._forget_absent(present)
         if not self._routine:
             self._routine = dict.fromkeys([*self.contested, *self._announcements, *self._vips()])
         batch = dict.fromkeys(islice(self._urgent, AT_ONCE - ROUTINE))
@@ -224,8 +241,8 @@ class PassiveLink:
     async def _round(self, addresses: Iterable[Address]) -> bool:
         """Probe addresses once; return whether the lack of an answer can be trusted."""
         began = self._clock.seconds()
-        asked = [*map(self._probe, addresses), Deferred.fromCoroutine(self._neighbours.ask())]
-        results = await gatherResults([one.addErrback(self._failed) for one in asked])
+        requests = [*map(self._probe, addresses), Deferred.fromCoroutine(self._neighbours.ask())]
+        results = await gatherResults([request.addErrback(self._failed) for request in requests])
         return all(results) and self._clock.seconds() - began < FRESH
 
     def _probe(self, address: Address) -> Deferred[bool]:
@@ -237,6 +254,7 @@ class PassiveLink:
         return self._kernel.probe(address._replace(interface=self._interface)).addCallback(probed)
 
     def _set_unheard(self, checks: int) -> None:
+        """Set the number of consecutive checks without a neighbour's answer, and update `deaf`."""
         if self._unheard and not checks:
             self.hasten(self._announcements)
         self._unheard = checks
@@ -264,12 +282,15 @@ class PassiveLink:
             self.contested[address] += 1
         # If no host answers for any address, the first few checks count for all the others.
         ended = [
-            one for one in missed if max(self.contested[one], self._unanswered_checks) >= SILENT
+            address
+            for address in missed
+            if max(self.contested[address], self._unanswered_checks) >= SILENT
         ]
         for address in ended:
             del self.contested[address]
             self._announcements[address] = set(AnnouncementKind)  # neighbours still use that host
-        self._urgent = dict.fromkeys(one for one in missed if one in self.contested) | self._urgent
+        still_contested = (address for address in missed if address in self.contested)
+        self._urgent = dict.fromkeys(still_contested) | self._urgent  # check them again first
         if ended:
             self._changed()
             if self._unanswered_checks == SILENT:
@@ -278,15 +299,23 @@ class PassiveLink:
                 self.hasten(self._announcements)
 
     def _send(self, silent: Collection[Address]) -> None:
+        """Send the announcements and refreshes that wait for these unanswered addresses."""
         # A frame from a virtual MAC draws the traffic of all its addresses.
-        shared = set(filter(is_macvlan, {address.interface for address in self.contested}))
+        contested_macvlans = set(
+            filter(is_macvlan, {address.interface for address in self.contested})
+        )
         present = self._kernel.addresses()
         free = [
             address
             for address in silent
-            if address in present and not (address in self.contested or address.interface in shared)
+            if address in present
+            and not (address in self.contested or address.interface in contested_macvlans)
         ]
-        due = {one: self._announcements.pop(one) for one in free if one in self._announcements}
+        due = {
+            address: self._announcements.pop(address)
+            for address in free
+            if address in self._announcements
+        }
         for address in due:
             self._urgent.pop(address, None)
         for kind in AnnouncementKind:
@@ -297,6 +326,7 @@ class PassiveLink:
                 self._kernel.refresh(self._refreshes[address]).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> bool:
+        """Log a failure to send, at a limited rate; return False as the result of the request."""
         if isinstance(failure.value, FirstError):
             failure = failure.value.subFailure
         failure.trap(AddressError)

@@ -2,6 +2,11 @@
 
 The owner asks and judges, because only it knows whether a VIP should answer at this moment, and on
 which link. `flip.addresses.verifier` is the peer's side, and `flip.addresses.resolution` the rule.
+
+In a *round*, the owner sends each chosen peer a `Question`, and waits up to `LIMIT` for the
+reports. A VIP is probed soon after its acquisition, and then by the *sweep*, which takes a few data
+points at each step until a *pass* has covered them all. A *path* is the way from one peer to the
+VIPs on one link; see `flip.addresses.probe_paths`.
 """
 
 from __future__ import annotations
@@ -72,6 +77,20 @@ class Question(NamedTuple):
         return ProbePath(point[0], self.interface, address.version, self.peer)
 
 
+class _QuestionKey(NamedTuple):
+    """What the VIPs of one question have in common.
+
+    :ivar source: identifies their subnet, because the peer asks for all from the same source.
+    """
+
+    peer: str
+    interface: str
+    control: str | None
+    system: str
+    version: int
+    source: str | None
+
+
 class Round:
     """Collects the reports, and the requests that the owner's host receives meanwhile.
 
@@ -85,7 +104,7 @@ class Round:
         self.questions = questions
         self._kernel = kernel
         self._reports: dict[int, ProbeReport] = {}
-        self._arrived: set[tuple[str, bytes, bytes]] = set()
+        self._arrived: set[tuple[str, bytes, bytes]] = set()  # interface, asker's MAC, requested IP
         kernel.hear_requests(lambda interface, mac, ip: self._arrived.add((interface, mac, ip)))
 
     def stop(self) -> None:
@@ -95,26 +114,25 @@ class Round:
     def report(self, peer: str, report: ProbeReport) -> bool:
         """Store a report if it answers a question, and return whether it was the last one."""
         asked = self.questions.get(report.nonce)
-        if (
-            asked
-            and asked.peer == peer
-            and len(report.macs) == len(asked.vips) + bool(asked.control)
-        ):
-            self._reports[report.nonce] = report
-            return len(self._reports) == len(self.questions)
-        return False
+        if asked is None or asked.peer != peer:
+            return False
+        expected_macs = len(asked.vips) + (1 if asked.control else 0)
+        if len(report.macs) != expected_macs:
+            return False
+        self._reports[report.nonce] = report
+        return len(self._reports) == len(self.questions)
 
     def outcomes(self) -> Iterator[tuple[Question, Vip, RoundOutcome]]:
         """Yield what the round shows about each VIP."""
         for nonce, asked in self.questions.items():
             report = self._reports.get(nonce)
-            for at, vip in enumerate(asked.vips):
+            for index, vip in enumerate(asked.vips):
                 if report is None:
                     yield asked, vip, RoundOutcome.UNKNOWN
                     continue
-                own = self._macs((asked.interface, vip.address.interface))
+                own_macs = self._macs((asked.interface, vip.address.interface))
                 controlled = self._controlled(asked, vip.address, report)
-                yield asked, vip, outcome(report.macs[at], own, controlled=controlled)
+                yield asked, vip, outcome(report.macs[index], own_macs, controlled=controlled)
 
     def remembered_paths(self) -> list[ProbePath]:
         """Return the paths that have worked before, according to the peers."""
@@ -126,16 +144,24 @@ class Round:
         ranking = list(RoundOutcome)
         best: dict[ProbePath, tuple[Vip, RoundOutcome]] = {}
         for nonce, asked in self.questions.items():
-            found = RoundOutcome.UNKNOWN
+            result = RoundOutcome.UNKNOWN
             if (report := self._reports.get(nonce)) is not None:
-                own = self._macs({asked.interface, *(vip.address.interface for vip in asked.vips)})
+                own_macs = self._macs(
+                    {asked.interface, *(vip.address.interface for vip in asked.vips)}
+                )
                 controlled = self._controlled(asked, asked.vips[0].address, report)
-                found = path_outcome(report.macs[: len(asked.vips)], own, controlled=controlled)
-            if asked.path not in best or ranking.index(found) < ranking.index(best[asked.path][1]):
-                best[asked.path] = asked.vips[0], found
+                result = path_outcome(
+                    report.macs[: len(asked.vips)], own_macs, controlled=controlled
+                )
+            if asked.path in best:
+                _, best_result = best[asked.path]
+                if ranking.index(result) >= ranking.index(best_result):
+                    continue
+            best[asked.path] = asked.vips[0], result
         return best
 
     def _controlled(self, asked: Question, vip: Address, report: ProbeReport) -> bool:
+        """Return whether this host has received and answered the request for the control."""
         if asked.control is None or report.macs[-1] not in self._macs(self._kernel.links()):
             return False
         # A control of the other IP version does not show that the link carries such a request.
@@ -187,7 +213,8 @@ class PeerProbes:
         self._clock = clock
         self._kernel = kernel
         # The boot ID keeps a report for the previous run from matching.
-        self._nonces = count(record.boot // 2 if (record := roster[roster.me].record) else 0)
+        record = roster[roster.me].record
+        self._nonces = count(record.boot // 2 if record else 0)
         self._roster = roster
         self._managed = managed
         self._view = view
@@ -239,18 +266,18 @@ class PeerProbes:
 
     def resume(self, memory: PeerProbesMemory) -> None:
         """Keep the previous run's findings about the data points that this run claims."""
-        both = (self.verified, memory.verified), (self.unanswered, memory.unanswered)
-        for findings, remembered in both:
+        current_and_remembered = (
+            (self.verified, memory.verified),
+            (self.unanswered, memory.unanswered),
+        )
+        for findings, remembered in current_and_remembered:
             for point, address, when in remembered:
-                if point[0] in self._view.current.verifiers and self._phase(point) not in (
-                    None,
-                    Phase.RELEASING,
-                ):
+                if point[0] in self._view.current.verifiers and self._is_claimed(point):
                     findings.setdefault(point, {})[address] = when
         for point, addresses in self.unanswered.items():
             self._evidence[point] = dict.fromkeys(addresses, Evidence(MISSES))
         for path, lost in memory.paths:
-            claimed = lost is not None and self._phase(lost) not in (None, Phase.RELEASING)
+            claimed = lost is not None and self._is_claimed(lost)
             self.paths.restore(path, lost if claimed else None)
         self.prune()
 
@@ -275,9 +302,9 @@ class PeerProbes:
         points = list(islice(self._unswept, AT_ONCE))
         if not points and self._steps >= STEPS:
             self._steps = 0
-            self._unswept = iter(
-                [one for one in self._managed.by_point if one[0] in self._view.current.verifiers]
-            )
+            verifiers = self._view.current.verifiers
+            probed = [point for point in self._managed.by_point if point[0] in verifiers]
+            self._unswept = iter(probed)
             points = list(islice(self._unswept, AT_ONCE))
         for point in list(islice(self.unanswered, AT_ONCE)):
             self.unanswered[point] = self.unanswered.pop(point)  # the others are next
@@ -289,6 +316,9 @@ class PeerProbes:
         claims = self._roster[self._roster.me].claims or NO_CLAIMS
         return claims.get(point[0], {}).get(point[1])
 
+    def _is_claimed(self, point: Point) -> bool:
+        return self._phase(point) not in (None, Phase.RELEASING)
+
     def _changed(self, change: Change) -> None:
         """Forget what this node releases, and schedule what it has acquired."""
         if change.member != self._roster.me or change.claims is change.claims_before:
@@ -298,9 +328,9 @@ class PeerProbes:
         held = Phase.HELD
         released = (None, Phase.RELEASING)
         for name in self._view.current.verifiers:
-            now = change.claims.get(name, {})
-            for datum in differing((change.claims_before or NO_CLAIMS).get(name, {}), now):
-                phase = now.get(datum)
+            claims = change.claims.get(name, {})
+            for datum in differing((change.claims_before or NO_CLAIMS).get(name, {}), claims):
+                phase = claims.get(datum)
                 if phase is held:
                     self._due[name, datum] = None
                 elif phase in released:
@@ -309,8 +339,8 @@ class PeerProbes:
             self._timers.ensure(PROBE_DELAY, self._ask)
 
     def _forget(self, point: Point) -> None:
-        for known in (self.verified, self.unanswered, self._evidence, self._due):
-            known.pop(point, None)
+        for by_point in (self.verified, self.unanswered, self._evidence, self._due):
+            by_point.pop(point, None)
         self.paths.released(point)
 
     def _forget_if_moved(self, point: Point) -> None:
@@ -319,11 +349,14 @@ class PeerProbes:
         if held is None:
             return  # it is being added again, or its claim is about to end
         link = self._kernel.links().get(held.assignment.interface)
-        known = (*self.verified.get(point, ()), *self._evidence.get(point, ()))
-        if not can_probe(link) or any(one not in held.assignment.addresses for one in known):
+        probed = (*self.verified.get(point, ()), *self._evidence.get(point, ()))
+        if not can_probe(link) or any(
+            address not in held.assignment.addresses for address in probed
+        ):
             self._forget(point)
 
     def _should_answer(self, vip: Vip) -> bool:
+        """Return whether this node serves a VIP at this moment, so that silence is a fault."""
         point, address = vip
         held = self._managed.owner(address)
         if held is None or held.point != point or address in held.missing:
@@ -361,23 +394,25 @@ class PeerProbes:
                 self._again = [Vip(point, address) for address in held.assignment.addresses]
 
     def _questions(self) -> Iterator[Question]:
-        own = cache(self._verifier.own_addresses)
+        """Take up to `AT_ONCE` VIPs off the queue, and yield the questions that cover them."""
+        own_addresses = cache(self._verifier.own_addresses)
         peer_for = cache(self._peer)
-        alike: dict[tuple[str, str, str | None, object], dict[Vip, None]] = {}
+        groups: dict[_QuestionKey, dict[Vip, None]] = {}
         for vip in self._next():
             system = vip.point[0]
             held = self._managed.by_point.get(vip.point)
             interface = "" if held is None else held.assignment.interface
-            if (peer := peer_for(system, interface)) is not None and self._should_answer(vip):
-                control = control_for(vip.address.ip, own(interface))
-                # The peer asks for all VIPs of one question from the same source.
-                subnet = vip.address.version, source_for([vip.address.ip], own(interface))
-                key = peer, interface, control, (system, subnet)
-                alike.setdefault(key, {})[vip] = None
-                if sum(map(len, alike.values())) == AT_ONCE:
-                    break
-        for (peer, interface, control, _), vips in alike.items():
-            yield Question(peer, interface, tuple(vips), control)
+            peer = peer_for(system, interface)
+            if peer is None or not self._should_answer(vip):
+                continue
+            control = control_for(vip.address.ip, own_addresses(interface))
+            source = source_for([vip.address.ip], own_addresses(interface))
+            key = _QuestionKey(peer, interface, control, system, vip.address.version, source)
+            groups.setdefault(key, {})[vip] = None
+            if sum(map(len, groups.values())) == AT_ONCE:
+                break
+        for key, vips in groups.items():
+            yield Question(key.peer, key.interface, tuple(vips), key.control)
 
     def _path_questions(self, planned: Iterable[Question]) -> Iterator[Question]:
         """Yield a question for each due path, unless one about a verified VIP is planned."""
@@ -401,6 +436,7 @@ class PeerProbes:
                         yield Vip(held.point, address)
 
     def _ask(self) -> None:
+        """Start a round, unless one is running or nothing is due."""
         if self._round is not None or self._timers.stopped:
             return
         planned = list(self._questions())
@@ -424,10 +460,11 @@ class PeerProbes:
         """Store a report, and end the round if all is well; otherwise its timer paces the next."""
         if self._round is None or not self._round.report(peer, report) or self._due or self._again:
             return
-        if all(one is RoundOutcome.ANSWERED for *_, one in self._round.outcomes()):
+        if all(result is RoundOutcome.ANSWERED for *_, result in self._round.outcomes()):
             self._end()
 
     def _end(self) -> None:
+        """End the round: record its outcomes, queue the undecided VIPs, and start the next."""
         ended = self._round
         self._round = None
         if ended is None:
@@ -436,56 +473,62 @@ class PeerProbes:
         ended.stop()
         now = self._clock.seconds()
         remembered = ended.remembered_paths()
-        for path, (vip, found) in ended.path_outcomes().items():
+        for path, (vip, result) in ended.path_outcomes().items():
             if not self._should_answer(vip):
                 continue
             if path in remembered:
                 self.paths.expect(path)
-            if self.paths.note(path, vip.point, found, now):
+            if self.paths.note(path, vip.point, result, now):
                 self._due_paths[path] = None
         again = []
         rotated = set()
-        for asked, vip, found in ended.outcomes():
+        for asked, vip, result in ended.outcomes():
             if not self._should_answer(vip):
                 continue
-            evidence = self._note(vip, found)
+            evidence = self._note(vip, result)
             # A lost path is tried once per step, which leaves the other VIPs their turn.
             if evidence.open and asked.path not in self.paths.lost:
                 again.append(vip)
             # Halfway to the alarm, a second peer takes over, in case the fault is the first one's.
-            if found is RoundOutcome.UNKNOWN or evidence == Evidence(MISSES // 2):
+            if result is RoundOutcome.UNKNOWN or evidence == Evidence(MISSES // 2):
                 rotated.add((vip.point[0], asked.interface))
         self._rotation.update(rotated)
         self._again[:0] = again
         self._ask()
 
-    def _note(self, vip: Vip, found: RoundOutcome) -> Evidence:
-        (point, address), now = vip, self._clock.seconds()
+    def _note(self, vip: Vip, result: RoundOutcome) -> Evidence:
+        """Add a round's outcome to the evidence about a VIP, and return the new evidence."""
+        point, address = vip
+        now = self._clock.seconds()
         before = self._evidence.get(point, {}).get(address, Evidence())
-        evidence = before.after(found)
+        evidence = before.after(result)
         _store(self._evidence, vip, None if evidence == Evidence() else evidence)
         if evidence.dead != before.dead:
             _store(self.unanswered, vip, now if evidence.dead else None)
         if before.dead and not evidence.dead:  # the others probably had the same cause
             self._due |= dict.fromkeys(self.unanswered)
-        if found is RoundOutcome.ANSWERED:
+        if result is RoundOutcome.ANSWERED:
             _store(self.verified, vip, now)
         elif evidence.dead:
             _store(self.verified, vip, None)
         return evidence
 
 
-def _store(known: dict[Point, dict[Address, T]], vip: Vip, value: T | None) -> None:
+def _store(by_point: dict[Point, dict[Address, T]], vip: Vip, value: T | None) -> None:
     """Set the value for an address, or remove it."""
     if value is not None:
-        known.setdefault(vip.point, {})[vip.address] = value
-    elif vip.point in known:
-        known[vip.point].pop(vip.address, None)
-        if not known[vip.point]:
-            del known[vip.point]
+        by_point.setdefault(vip.point, {})[vip.address] = value
+    elif vip.point in by_point:
+        by_point[vip.point].pop(vip.address, None)
+        if not by_point[vip.point]:
+            del by_point[vip.point]
 
 
 def _listed(findings: Findings) -> tuple[tuple[Point, Address, float], ...]:
     """Return the first findings: a restart ticket must fit into an environment variable."""
-    each = ((point, *one) for point, addresses in findings.items() for one in addresses.items())
-    return tuple(islice(each, REMEMBERED))
+    entries = (
+        (point, address, when)
+        for point, addresses in findings.items()
+        for address, when in addresses.items()
+    )
+    return tuple(islice(entries, REMEMBERED))

@@ -2,6 +2,10 @@
 
 All calls made within one event-loop iteration reach the kernel as one batch, so a thousand
 addresses fail over at once.
+
+Each call becomes a job, which waits for the next `_flush`. That computes the changes of all jobs
+and sends them, and `_applied` handles the results. flip removes only addresses that it has added,
+which it recognizes by its own records, by the kernel's mark (since Linux 5.18), or by their label.
 """
 
 from __future__ import annotations
@@ -73,7 +77,8 @@ class AddressDryRun:
         macvlan = parsed.macvlan and parsed.macvlan._replace(mac=TEST_MAC)
         interface = parsed.interface if macvlan is None else macvlan.name
         places = {
-            TEST_ADDRESSES[one.version]._replace(interface=interface) for one in parsed.addresses
+            TEST_ADDRESSES[address.version]._replace(interface=interface)
+            for address in parsed.addresses
         }
         additions = [AddAddress(place, VALID, macvlan=macvlan) for place in sorted(places)]
         errors = await self._kernel.apply(
@@ -154,11 +159,11 @@ class AddressProvider:
         self._managed = managed
         self._lifetimes = lifetimes
         self._announcer = announcer
-        self._ours = set(recorded)
+        self._ours = set(recorded)  # data points for which flip may have added addresses
         self._added: set[Address] = set()  # by this run; there is no mark before Linux 5.18
         self._link_local: dict[Address, Point] = {}  # every one that this run has added
         self._journal_batch = batch
-        self._refusal: str | None = None
+        self._refusal: str | None = None  # why all calls fail at present
         self._jobs: list[_Job] = []
         self._timers = Timers(clock)
 
@@ -205,7 +210,9 @@ class AddressProvider:
         """Return the data points that are not held, or have a missing or unusable address."""
         unusable = self._managed.unusable(self._kernel.addresses())
         held = self._managed.by_point
-        return [one for one in data if (system, one) not in held or (system, one) in unusable]
+        return [
+            datum for datum in data if (system, datum) not in held or (system, datum) in unusable
+        ]
 
     def cancel(self, point: Point) -> None:
         """Fail an `alive` that has not been sent to the kernel yet."""
@@ -280,12 +287,13 @@ class AddressProvider:
         self._fail_all([job for job in jobs if job not in absent], reason)
 
     def _is_gone(self, job: _Job) -> bool:
+        """Return whether none of flip's addresses for a job remain on this host."""
         if not self._kernel.links():  # not even the loopback: the dump never succeeded
             return job.point not in self._ours
         present = self._kernel.addresses()
         here = [address for address in job.assignment.addresses if address in present]
         return not (
-            any(self._is_ours(job, one, present) for one in here) or self._stale_copies(job)
+            any(self._is_ours(job, address, present) for address in here) or self._stale_copies(job)
         )
 
     def _prepare(
@@ -298,29 +306,35 @@ class AddressProvider:
             valid, by, anchor = terms(job.point)
             job.ends = None if valid is None else now + valid
             if job.call.undo is not None:
-                job.before = [one for one in addresses if one in present]
+                job.before = [address for address in addresses if address in present]
             job.changes = job.assignment.additions(valid, by, anchor)
             self._ours.add(job.point)
-            for one in addresses:
-                if self._kernel.places(one.ip):
+            for address in addresses:
+                if self._kernel.places(address.ip):  # rare: the IP is already on this host
                     job.changes = [*self._labelled(job), *job.changes, *self._stale_copies(job)]
                     break
-            for one in addresses:
-                if is_link_local(one.ip):
-                    self._link_local[one] = job.point
+            for address in addresses:
+                if is_link_local(address.ip):
+                    self._link_local[address] = job.point
             return
         # If this run never held the data point, its clients have already moved elsewhere.
         resets = job.assignment.resets and job.point in self._managed
         self._managed.forget(job.point)  # otherwise the removed addresses would be restored
-        ours = [RemoveAddress(one, resets) for one in addresses if self._is_ours(job, one, present)]
+        ours = [
+            RemoveAddress(address, resets)
+            for address in addresses
+            if self._is_ours(job, address, present)
+        ]
         job.changes = [*ours, *self._stale_copies(job)]
 
     def _is_ours(self, job: _Job, address: Address, present: Collection[Address]) -> bool:
         """Return whether flip added an address and no other data point holds it (R4)."""
         if self._managed.owner(address) is not None:
             return False
-        if job.point in self._ours or address not in present:
-            return job.point in self._ours
+        if job.point in self._ours:
+            return True
+        if address not in present:
+            return False
         ours = self._is_marked(job, address)
         if not ours:
             _log.warn(
@@ -333,10 +347,14 @@ class AddressProvider:
 
     def _is_marked(self, job: _Job, address: Address) -> bool:
         """Return whether a present address has flip's mark or label, or is known to be flip's."""
-        found = self._kernel.addresses()[address]
+        assigned = self._kernel.addresses()[address]
         parsed = job.assignment
         label = parsed.label or default_label(address.interface)
-        if found.marked or address in self._added or (found.label and found.label == label):
+        if (
+            assigned.marked
+            or address in self._added
+            or (assigned.label and assigned.label == label)
+        ):
             return True
         # The state database has no detected interface, so a previous run may have used any.
         recorded = job.point in self._ours and address._replace(interface=NOWHERE) in parsed.probed
@@ -347,7 +365,11 @@ class AddressProvider:
         present = self._kernel.addresses()
         parsed = job.assignment
         unlabelled = parsed.addresses if parsed.label is None else ()
-        return [RemoveAddress(one) for one in unlabelled if one in present and present[one].label]
+        return [
+            RemoveAddress(address)
+            for address in unlabelled
+            if address in present and present[address].label
+        ]
 
     def _stale_copies(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for flip's stale copies of a job's addresses that no data point holds.
@@ -372,25 +394,30 @@ class AddressProvider:
 
     def _of_cohosts(self, call: HookCall) -> set[Address]:
         """Return a call's addresses as the other nodes on this host add them."""
-        found: set[Address] = set()
+        addresses: set[Address] = set()
         for config in self.cohosts(call.system, call.datum).values():
             with suppress(HookFailed):  # its interface is not detected
-                found.update(self._assignment(call._replace(config=json.dumps(config))).addresses)
-        return found
+                addresses.update(
+                    self._assignment(call._replace(config=json.dumps(config))).addresses
+                )
+        return addresses
 
     def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
+        """Record and deliver the results of jobs; `errors` has one entry for each change."""
         now = self._clock.seconds()
-        at = 0
+        offset = 0
         acquired: list[ManagedPoint] = []
         done: list[_Job] = []
-        if not (failures := any(errors)):
+        failures = any(errors)
+        if not failures:  # the common case, which needs no errors by job
             self._note_added([change for job in jobs for change in job.changes], errors)
         with self._journal_batch():
             for job in jobs:
                 if failures:
-                    own, at = errors[at : at + len(job.changes)], at + len(job.changes)
-                    self._note_added(job.changes, own)
-                    if self._has_failed(job, own):
+                    job_errors = errors[offset : offset + len(job.changes)]
+                    offset += len(job.changes)
+                    self._note_added(job.changes, job_errors)
+                    if self._has_failed(job, job_errors):
                         continue
                 if job.call.event == "down":
                     self._ours.discard(job.point)
@@ -399,7 +426,9 @@ class AddressProvider:
                     self._managed.add(acquired[-1])
                 done.append(job)
             self._announcer.announce(acquired)  # first, because the outage lasts until then
-            results = {one: HookResult(now - one.began) for one in {job.batch for job in done}}
+            results = {
+                batch: HookResult(now - batch.began) for batch in {job.batch for job in done}
+            }
             for job in done:
                 job.batch.end(job.place, results[job.batch])
         self._acquired([held.point for held in acquired])
@@ -408,9 +437,12 @@ class AddressProvider:
         self, changes: Sequence[AddAddress | RemoveAddress], errors: Sequence[AddressError | None]
     ) -> None:
         for change, error in zip(changes, errors, strict=True):
-            if error is None:
-                note = self._added.add if isinstance(change, AddAddress) else self._added.discard
-                note(change.address)
+            if error is not None:
+                continue
+            if isinstance(change, AddAddress):
+                self._added.add(change.address)
+            else:
+                self._added.discard(change.address)
 
     def _has_failed(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
         """Fail and roll back a job if any of its errors matters; return whether it failed."""
@@ -421,13 +453,17 @@ class AddressProvider:
         }
         if not failed:
             return False
-        if any(error.errno == ETIME for error in failed.values()):
+        if any(error.errno == ETIME for error in failed.values()):  # too late for its deadline
             self._managed.forget(job.point)
             self._remove(job.assignment.addresses)
         elif job.call.undo is not None:
-            others = failed.keys() | job.before
-            self._remove(one for one in job.assignment.addresses if one not in others)
-        job.fail("address: " + "; ".join(_describe(*one) for one in failed.items()))
+            not_added = failed.keys() | job.before
+            self._remove(
+                address for address in job.assignment.addresses if address not in not_added
+            )
+        job.fail(
+            "address: " + "; ".join(_describe(address, error) for address, error in failed.items())
+        )
         return True
 
     def _remove(self, addresses: Iterable[Address]) -> None:

@@ -1,4 +1,8 @@
-"""Schedules lifetime renewals, grouping the intact addresses of each system into one batch."""
+"""Schedules lifetime renewals, grouping the intact addresses of each system into one batch.
+
+`flip.addresses.managed` describes the groups. A data point is *intact* if none of its addresses is
+missing or expired, and no renewal of it is in flight or failing.
+"""
 
 from __future__ import annotations
 
@@ -50,15 +54,15 @@ class RenewalScheduler:
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; call after `Lifetimes.switch`."""
-        for group in [one for each in self._managed.groups.values() for one in each]:
+        for group in [group for groups in self._managed.groups.values() for group in groups]:
             self._break_up(group)
         loops = self._loops
         self._loops = {}
         for name in filter(self._lifetimes.interval, systems):
             title = f"renewing the addresses of {name}"
             renew = partial(self._renew, name, MIN_GAIN)
-            known = loops.pop(name) if name in loops else None
-            self._loops[name] = known or repeating(self._clock, renew, title)
+            existing = loops.pop(name, None)
+            self._loops[name] = existing or repeating(self._clock, renew, title)
         for loop in loops.values():
             loop.stop()
         if self._started:
@@ -86,18 +90,21 @@ class RenewalScheduler:
             self._maintainer.renew([point for point in points if point in self._managed.incomplete])
 
     def _renew(self, system: str, min_gain: float) -> None:
+        """Renew a system's groups and other data points, if they gain over `min_gain` seconds."""
         now = self._clock.seconds()
         managed = self._managed
         self._lifetimes.update_sharing(now)
         self._gather(system, now)
         for group in list(managed.groups[system]):
-            first = self._lifetimes.first(system, (one.point for one in group.each))
+            first = self._lifetimes.first(system, (held.point for held in group.each))
             if first is None or self._maintainer.has_expired(group, now):
                 self._break_up(group)
             elif self._gains(group, first, now, min_gain):
                 self._maintainer.renew_group(group, first)
-        each = [managed[point] for point in managed.ungrouped[system]]
-        if gaining := [one.point for one in each if self._gains(one, one.point, now, min_gain)]:
+        ungrouped = [managed[point] for point in managed.ungrouped[system]]
+        if gaining := [
+            held.point for held in ungrouped if self._gains(held, held.point, now, min_gain)
+        ]:
             self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
             self._schedule_exact(system, now)
@@ -110,22 +117,26 @@ class RenewalScheduler:
         points may arrive per second.
         """
         managed = self._managed
-        left = (one if one.whole else managed.remainder(one) for one in managed.groups[system])
-        groups = managed.groups[system] = [one for one in left if one is not None]
+        remainders = (
+            group if group.whole else managed.remainder(group) for group in managed.groups[system]
+        )
+        groups = [group for group in remainders if group is not None]
+        managed.groups[system] = groups
+        is_intact = self._maintainer.is_intact
         ungrouped = [managed[point] for point in managed.ungrouped[system]]
-        intact = tuple(one for one in ungrouped if self._maintainer.is_intact(one, now))
+        intact = tuple(held for held in ungrouped if is_intact(held, now))
         if intact:
             managed.join(system, intact)
-        elif len(groups) > 1 and all(
-            self._maintainer.is_intact(one.each[0], now) for one in groups
-        ):
+        elif len(groups) > 1 and all(is_intact(group.each[0], now) for group in groups):
             managed.merge(system)
 
     def _break_up(self, group: LifetimeGroup) -> None:
         remainder = self._managed.remainder(group)
-        for one in () if remainder is None else remainder.each:
-            self._managed.ungroup(one)
-        self._managed.groups[group.each[0].point[0]].remove(group)
+        if remainder is not None:
+            for held in remainder.each:
+                self._managed.ungroup(held)
+        system, _ = group.each[0].point
+        self._managed.groups[system].remove(group)
 
     def _gains(
         self, held: ManagedPoint | LifetimeGroup, point: Point, now: float, min_gain: float
@@ -151,7 +162,8 @@ class RenewalScheduler:
         is timed for when a whole number of seconds is left.
         """
         deadlines = self._lifetimes.ends(system)
-        unchanged, self._deadlines[system] = deadlines & self._deadlines[system], deadlines
+        unchanged = deadlines & self._deadlines[system]
+        self._deadlines[system] = deadlines
         times = [self._lifetimes.exact(end, now) for end in unchanged]
         first = min((time for time in times if time is not None), default=None)
         if first is not None:

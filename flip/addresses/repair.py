@@ -17,9 +17,10 @@ from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
 from flip.log import few
 from flip.timers import Timers
 
-FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0  # backoff in seconds for an address that keeps vanishing
+FIRST_PAUSE = 0.1  # seconds of backoff for an address that keeps vanishing
+LONGEST_PAUSE = 10.0  # seconds
 BACKOFF_RESET = 10.0  # seconds that an address must stay for the backoff to reset
-MIN_UPTIME = 1.0  # seconds that an address must stay for SHARE to apply
+MIN_UPTIME = 1.0  # seconds that an address must stay for UPTIME_SHARE to apply
 UPTIME_SHARE = 0.1  # caps the backoff at this fraction of the time that the address stayed
 EVENT_INTERVAL = 60.0  # minimum seconds between two events about one data point
 RECHECK = 1.0  # seconds; an address that is still being acquired cannot be renewed yet
@@ -73,7 +74,11 @@ class Repair:
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Restore the missing addresses of a link that is up, and announce the others."""
-        if link is None or (is_macvlan(name) and self._repair_macvlan(link)) or not link.up:
+        if link is None:
+            return
+        if is_macvlan(name) and self._repair_macvlan(link):
+            return
+        if not link.up:
             return
         here = self._on(name)
         whole = [held for held in here if not held.missing]
@@ -108,6 +113,7 @@ class Repair:
         ]
 
     def _repair(self) -> None:
+        """Schedule the restoration of the vanished addresses, unless they have simply expired."""
         vanished = self._vanished
         self._vanished = []
         now = self._clock.seconds()
@@ -140,23 +146,23 @@ class Repair:
         A program that removes the address immediately will keep doing so. If it is only removed
         occasionally, the delay is capped so that the address stays available most of the time.
         """
-        times, restored_at = self._removals.get(point, (0, -math.inf))
+        removals, restored_at = self._removals.get(point, (0, -math.inf))
         uptime = now - restored_at
-        times = times + 1 if uptime < BACKOFF_RESET else 1
-        pause = 0.0 if times <= 1 else backoff(times - 2, FIRST_PAUSE, LONGEST_PAUSE)
+        removals = removals + 1 if uptime < BACKOFF_RESET else 1
+        pause = 0.0 if removals <= 1 else backoff(removals - 2, FIRST_PAUSE, LONGEST_PAUSE)
         if uptime >= MIN_UPTIME:
             pause = min(pause, UPTIME_SHARE * uptime)
-        self._removals[point] = times, now + pause
+        self._removals[point] = removals, now + pause
         return pause
 
     def _report(self, addresses: Sequence[Address]) -> None:
         by_damage: dict[str | None, list[Address]] = {}
         for address in addresses:
             by_damage.setdefault(self._kernel.replacement(address.interface), []).append(address)
-        for damage, some in by_damage.items():
-            text = f"another process removed {few(some)}; restoring"
+        for damage, removed in by_damage.items():
+            text = f"another process removed {few(removed)}; restoring"
             if damage is not None:
-                text = f"flip replaced the macvlan of {few(some)}, because {damage}; restoring"
+                text = f"flip replaced the macvlan of {few(removed)}, because {damage}; restoring"
             self._note(
                 "address-removed",
                 f"{text} (reported at most once every {EVENT_INTERVAL:.0f} s per data point)",
@@ -180,7 +186,8 @@ class OrderRepair:
         self._managed = managed
         self._maintainer = maintainer
         self._timers = Timers(clock)
-        self._renewing = self._due = False
+        self._renewing = False
+        self._due = False  # a check was requested during the running repair
 
     def schedule(self, delay: float = 0.0) -> None:
         """Check the order after `delay` seconds, or when the running repair has finished."""

@@ -39,6 +39,7 @@ def route_needs(
     systems: Mapping[str, System], vips: Mapping[str, Iterable[InterfaceVips]]
 ) -> dict[str, list[RouteNeed]]:
     """Return what each system needs, except on interfaces for which flip itself adds routes."""
+    # The interfaces, with the IP version, that get a route from `routes` or a VIP's prefix length.
     provided = {place for system in systems.values() for place in _configured_routes(system)}
     needs: dict[str, list[RouteNeed]] = {name: [] for name in systems}
     for name, system in systems.items():
@@ -103,7 +104,8 @@ class ReplyRoutes:
             link = self._kernel.links().get(need.interface)
             # Losing the carrier as well is no recovery, although `fall_after` may tolerate it.
             persists = excluded and since is not None and link is not None and not link.up
-            if not (persists or is_unmet(self._kernel, need)) or not self._expects_address(need):
+            unmet = persists or is_unmet(self._kernel, need)
+            if not unmet or not self._expects_address(need):
                 continue
             began = now if since is None else since
             self._missing_since[system.name] = began
@@ -134,6 +136,7 @@ class ReplyRoutes:
         """Return whether any route, such as the default one, leads to a neighbour of the VIPs."""
         vip = ip_address(need.addresses[0].ip)
         for low_bits in range(1, SEARCHED):
+            # Flipping low bits gives a nearby address of the same IP version.
             neighbour = str(type(vip)(int(vip) ^ low_bits))
             if not self._kernel.places(neighbour):
                 return self._kernel.outgoing(neighbour) is not None
@@ -158,4 +161,5 @@ def _configured_routes(system: System) -> set[tuple[str, int]]:
 
 
 def _has_subnet(address: Address) -> bool:
+    """Return whether an address has a prefix length that gives it a route to a subnet."""
     return address.prefix < (32 if address.version == 4 else 128)

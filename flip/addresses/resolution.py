@@ -97,28 +97,28 @@ def source_for(vips: Collection[str], own: Iterable[Address]) -> str | None:
     """
     if any(":" in ip for ip in vips):
         return _link_local(own)
-    return next((one.ip for one in own if all(_contains(one, ip) for ip in vips)), None)
+    return next((address.ip for address in own if all(_contains(address, ip) for ip in vips)), None)
 
 
 def control_for(vip: str, own: Collection[Address]) -> str | None:
-    """Return the address that is most like a VIP, or None if there is none.
+    """Return the address to use as a VIP's control, preferably in its subnet, or None.
 
     :param own: the owner's own addresses on the link.
     """
-    four = [one for one in own if one.version == 4 and ":" not in vip]
-    four.sort(key=lambda one: not _contains(one, vip))
-    return four[0].ip if four else _link_local(own)
+    ipv4 = [address for address in own if address.version == 4 and ":" not in vip]
+    ipv4.sort(key=lambda address: not _contains(address, vip))
+    return ipv4[0].ip if ipv4 else _link_local(own)
 
 
 def _link_local(own: Iterable[Address]) -> str | None:
     """Return a link-local IPv6 address, or else any; routers share short ones such as fe80::1."""
-    six = (one.ip for one in own if one.version == 6)
-    return max(six, key=lambda ip: (ip.startswith("fe80:"), len(ip)), default=None)
+    ipv6 = (address.ip for address in own if address.version == 6)
+    return max(ipv6, key=lambda ip: (ip.startswith("fe80:"), len(ip)), default=None)
 
 
 def is_on_link(ip: str, own: Iterable[Address]) -> bool:
     """Return whether an IP is link-local, or in the subnet of one of a link's addresses."""
-    return ip_address(ip).is_link_local or any(_contains(one, ip) for one in own)
+    return ip_address(ip).is_link_local or any(_contains(address, ip) for address in own)
 
 
 @lru_cache(maxsize=1024)  # parsing would be much of the cost of an idle pass

@@ -3,6 +3,9 @@
 Each pass reads the kernel's state and corrects the difference, so the result does not depend on
 history. Clusters on one host share flip's mark, so only entries of this node's current or earlier
 configurations are ever deleted.
+
+An *entry* is a route or a rule. It is *wanted* while one of its *spots*, the interface and IP of a
+VIP, is on this host. Its *forms* are the entries that the kernel lists once it is installed.
 """
 
 from __future__ import annotations
@@ -62,17 +65,19 @@ class Routes:
         self._alarm = alarm
         self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
         self._configured: list[RouteOrRule] = []
-        self._former = [one for config in configs for one in former(config)]
+        self._former = [declared for config in configs for declared in former(config)]
         self._tables: dict[str, int] = {}  # the last number that each name had on this host
         self._macvlans: dict[Spot, str] = {}  # replaces the device, by device and gateway
-        self._owned: set[Entry] = set()
+        self._owned: set[Entry] = set()  # the entries that this node may delete
         self._state = RoutingState()
         self._verified: set[Entry] = set()  # kernel entries that were in effect at the last check
         self._refused: dict[Entry, Entry] = {}  # kernel entries, each with its configured entry
         self._changed: set[Spot | str] = set()  # addresses and interfaces, since the last check
         self._routing: Routing | None = None
         self._timers = Timers(clock)
-        self._observing = self._reconciling = self._due = False
+        self._observing = False
+        self._reconciling = False
+        self._due = False  # a pass is needed at once
         self._recheck_at = math.inf  # when to check again, in seconds
         self._repaired = self._noted = clock.seconds() - EVENT_INTERVAL
         self.switch(systems)
@@ -80,25 +85,26 @@ class Routes:
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `evaluate` afterwards."""
         self._configured = [
-            one
+            declared
             for _, system in sorted(systems.items())
             if system.addressing is not None
-            for one in system.addressing.routes_and_rules
+            for declared in system.addressing.routes_and_rules
         ]
         self._index()
 
     def _index(self) -> None:
         """Translate the configured entries whose table is known into the kernel's terms."""
         spots: dict[Entry, frozenset[Spot]] = {}
-        for one in (*self._configured, *self._former):
-            if (entry := _entry(one, self._tables, self._macvlans)) is not None:
+        for declared in (*self._configured, *self._former):
+            if (entry := _entry(declared, self._tables, self._macvlans)) is not None:
                 self._owned.update(variants(entry))
-                if one.addresses:
-                    spots[entry] = spots[entry] | one.addresses if entry in spots else one.addresses
+                if declared.addresses:
+                    earlier = spots.get(entry)
+                    spots[entry] = earlier | declared.addresses if earlier else declared.addresses
         # The first rule wins, but the last route, as with `ip rule add` and `ip route prepend`.
-        routes = [one for one in reversed(spots) if isinstance(one, Route)]
+        routes = [entry for entry in reversed(spots) if isinstance(entry, Route)]
         routes.sort(key=lambda route: route.metric)
-        rules = [one for one in spots if isinstance(one, Rule)]
+        rules = [entry for entry in spots if isinstance(entry, Rule)]
         entries: list[Entry] = [*routes, *rules]
         self._spots = {entry: spots[entry] for entry in entries}
 
@@ -180,14 +186,14 @@ class Routes:
 
     def _resolve_macvlans(self) -> None:
         """Move routes to a macvlan while its parent has no source address for them."""
-        hops = {_hop(one) for one in self._configured}
-        found = {
+        hops = {_hop(declared) for declared in self._configured}
+        macvlans = {
             (dev, via): name
             for dev, via in hops
             if dev and (name := macvlan_to(via, dev, self._kernel))
         }
-        if found != self._macvlans:
-            self._macvlans = found
+        if macvlans != self._macvlans:
+            self._macvlans = macvlans
             self._index()
 
     def _resolve_tables(self, routing: Routing) -> list[str]:
@@ -197,49 +203,67 @@ class Routes:
         """
         configured = _table_names(self._configured)
         names = sorted(configured | _table_names(self._former))
-        found = {name: number for name in names if (number := routing.table_number(name))}
-        if not found.items() <= self._tables.items():
-            self._tables |= found
+        numbers = {name: number for name in names if (number := routing.table_number(name))}
+        if not numbers.items() <= self._tables.items():
+            self._tables |= numbers
             self._index()
-        return [f"routes and rules: {no_table(name)}" for name in sorted(configured - found.keys())]
+        return [
+            f"routes and rules: {no_table(name)}" for name in sorted(configured - numbers.keys())
+        ]
 
     async def _reconcile(self, routing: Routing) -> list[str]:
         """Correct the kernel's state and verify it; return the failures, each with its reason."""
         wanted = self._wanted()
         links = self._kernel.links()
-        routes = [one for one in wanted if isinstance(one, Route)]
+        routes = [entry for entry in wanted if isinstance(entry, Route)]
         # Without its interface, the kernel would select a different one.
         failed: dict[Entry, str] = {
-            one: "there is no such interface"
-            for one in routes
-            if one.dev is not None and one.dev not in links
+            route: "there is no such interface"
+            for route in routes
+            if route.dev is not None and route.dev not in links
         }
         await self._retry_refused(routing, wanted, failed)
+        if not await self._converge(routing, wanted, routes, failed):
+            return []
+        self._explain_links(routes, failed)
+        _explain_rule_interfaces(wanted, links, failed)
+        released = set(wanted).difference(self._wanted()) if failed else ()  # during this pass
+        return [
+            f"the {entry}: {reason}" for entry, reason in failed.items() if entry not in released
+        ]
+
+    async def _converge(
+        self,
+        routing: Routing,
+        wanted: Sequence[Entry],
+        routes: Sequence[Route],
+        failed: dict[Entry, str],
+    ) -> bool:
+        """Read and correct the kernel's state up to `PASSES` times; return False after `stop`.
+
+        :param routes: the routes among `wanted`.
+        :param failed: the entries to leave out, with the reason; new failures are added.
+        """
         for passes_left in range(PASSES, -1, -1):
-            self._state = await routing.read([one for one in routes if not one.metric])
+            self._state = await routing.read([route for route in routes if not route.metric])
             if self._timers.stopped:
-                return []
+                return False
             installed = self._installed()
             forms = self._forms(wanted)
             self._detect_removals(forms)
-            changes = plan_changes(installed, (one for one in forms if forms[one] not in failed))
+            usable = (form for form in forms if forms[form] not in failed)
+            changes = plan_changes(installed, usable)
             if not changes or not passes_left:
                 break
             for change, result in zip(changes, await routing.change(changes), strict=True):
                 if isinstance(result, AddressError):
                     failed[forms.get(change.what, change.what)] = result.details
-                    if change.there:
+                    if change.there:  # an addition
                         self._refused[change.what] = forms[change.what]
         for change in changes:
             failed.setdefault(forms.get(change.what, change.what), "the change does not persist")
         self._verified = forms.keys() & installed
-        self._explain_links(routes, failed)
-        for rule in (one for one in wanted if isinstance(one, Rule)):
-            # Linux accepts such a rule, and applies it as soon as the interface appears.
-            for name in (one for one in (rule.iif, rule.oif) if one and one not in links):
-                failed.setdefault(rule, f"there is no interface {name}")
-        released = set(wanted).difference(self._wanted()) if failed else ()  # during this pass
-        return [f"the {one}: {reason}" for one, reason in failed.items() if one not in released]
+        return True
 
     async def _retry_refused(
         self, routing: Routing, wanted: Iterable[Entry], failed: dict[Entry, str]
@@ -287,7 +311,7 @@ class Routes:
         self._changed = set()
         missing = self._verified.difference(self._state.installed)
         self._verified = set()
-        sources = {one[1] for one in changed if isinstance(one, tuple)}
+        sources = {spot[1] for spot in changed if isinstance(spot, tuple)}  # the changed IPs
         removed = [
             entry
             for entry in dict.fromkeys(forms[form] for form in forms if form in missing)
@@ -312,16 +336,30 @@ class Routes:
             )
 
 
+def _explain_rule_interfaces(
+    wanted: Iterable[Entry], links: Mapping[str, Link], failed: dict[Entry, str]
+) -> None:
+    """Fail rules that name a missing interface; Linux accepts them, and waits for it to appear."""
+    for entry in wanted:
+        if isinstance(entry, Rule):
+            for name in (entry.iif, entry.oif):
+                if name and name not in links:
+                    failed.setdefault(entry, f"there is no interface {name}")
+
+
 def _table_names(routes_and_rules: Iterable[RouteOrRule]) -> set[str]:
-    return {table for one in routes_and_rules if isinstance(table := one.words["table"], str)}
+    """Return the tables that are given by name instead of by number."""
+    tables = (declared.words["table"] for declared in routes_and_rules)
+    return {table for table in tables if isinstance(table, str)}
 
 
 def _hop(declared: RouteOrRule) -> Spot:
     """Return the device and the gateway of a route, or else "" and the unspecified address."""
     words = declared.words
-    return words.get("dev") or "", words.get("via") or (
-        "::" if ":" in str(words.get("to")) else "0.0.0.0"
-    )
+    unspecified = "::" if ":" in str(words.get("to")) else "0.0.0.0"
+    device = words.get("dev") or ""
+    gateway = words.get("via") or unspecified
+    return device, gateway
 
 
 def _entry(

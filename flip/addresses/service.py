@@ -1,4 +1,8 @@
-"""Connects the addresses of this host to the reconciler, the peers and the operator."""
+"""Connects the addresses of this host to the reconciler, the peers and the operator.
+
+`AddressService` builds the other parts of this package, starts and stops them, and passes on each
+new configuration. `flip.addresses.on_demand` creates it once the reconciler exists.
+"""
 
 from __future__ import annotations
 
@@ -109,7 +113,11 @@ class AddressService:
         has_quorum = reconciler.readiness.check_quorum
         self.gate = gate = AnnouncementGate(clock, kernel, rng, has_quorum, view)
         self._announcer = announcer = Announcer(
-            clock, gate, systems, lambda one: managed.is_valid(one, clock.seconds()), self._disputed
+            clock,
+            gate,
+            systems,
+            lambda address: managed.is_valid(address, clock.seconds()),
+            self._disputed,
         )
         self._reminders = Reminders(clock, announcer, managed)
         self._virtual_macs = VirtualMacRefresh(clock, gate, managed, self._disputed)
@@ -195,8 +203,14 @@ class AddressService:
             view.add_obstacle(part.obstacle, part.concerns)
         self._reconciler.readiness.on_quorum(self.gate.evaluate)
         kernel.supervise_order(self._order.schedule)
-        for one in (self.gate, self._repair, self._host.detector, self._links, self._unmanaged):
-            kernel.observe(one)
+        for observer in (
+            self.gate,
+            self._repair,
+            self._host.detector,
+            self._links,
+            self._unmanaged,
+        ):
+            kernel.observe(observer)
         self._open()
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
@@ -276,7 +290,9 @@ class AddressService:
         """Return the data points that are missing, contested, unanswered or unmanaged."""
         held = self._managed.by_point
         return Defects(
-            missing=frozenset(point for point, one in held.items() if one.missing),
+            missing=frozenset(
+                point for point, managed_point in held.items() if managed_point.missing
+            ),
             contested=frozenset(point for point in self._conflicts.duplicates if point in held),
             unanswered=frozenset(self._probes.unanswered),
             stray=self._unmanaged.points,
@@ -316,10 +332,10 @@ class AddressService:
 
     def unanswered(self) -> dict[str, list[str]]:
         """Return the VIPs for which peers get no answer, by system."""
-        found: dict[str, list[str]] = {}
+        ips_by_system: dict[str, list[str]] = {}
         for (system, _), addresses in sorted(self._probes.unanswered.items()):
-            found.setdefault(system, []).extend(sorted(address.ip for address in addresses))
-        return found
+            ips_by_system.setdefault(system, []).extend(sorted(address.ip for address in addresses))
+        return ips_by_system
 
     def lost_paths(self) -> Mapping[ProbePath, Point]:
         """Return the paths over which peer probes no longer work, each with a data point on it."""
@@ -409,6 +425,7 @@ class AddressService:
         self._links.switch(systems)
 
     def _serves(self, address: Address) -> bool:
+        """Return whether peers may probe an address: this node has quorum, and alone has it."""
         # A second host's reply to a peer would draw traffic to that host.
         held = self._managed.owner(address)
         if held is None or held.point in self._conflicts.answered:
@@ -416,6 +433,7 @@ class AddressService:
         return self._reconciler.readiness.check_quorum() and not self._disputed(address)
 
     def _disputed(self, address: Address) -> bool:
+        """Return whether a peer also claims to serve a held address that must have one owner."""
         held = self._managed.owner(address)
         if held is None or not self._has_one_owner(held.point):
             return False

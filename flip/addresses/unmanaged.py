@@ -58,8 +58,8 @@ def unmanaged_warning(
     :param identical: those of them that are exactly as flip would add them.
     :param daemon: a program on this host that probably serves them, such as keepalived.
     """
-    adopted = [one for one in addresses if one in identical]
-    others = [one for one in addresses if one not in identical]
+    adopted = [address for address in addresses if address in identical]
+    others = [address for address in addresses if address not in identical]
     parts = []
     if adopted:
         parts.append(
@@ -122,7 +122,9 @@ class UnmanagedAddressCheck:
 
     def evaluate(self) -> None:
         """Schedule a check of all addresses that are present; call whenever the view changes."""
-        self._suspected = {one for one in self._suspected if one.ip in self._view.detected.vips}
+        self._suspected = {
+            address for address in self._suspected if address.ip in self._view.detected.vips
+        }
         if self.points:  # a reported address may no longer be a VIP
             self._timers.ensure(CHECK_DELAY, self._check)
         for address, assigned in self._kernel.addresses().items():
@@ -149,26 +151,28 @@ class UnmanagedAddressCheck:
     def _check(self) -> None:
         present = self._kernel.addresses()
         listings = self._view.detected.listings
-        self._suspected = {one for one in self._suspected if one in present and one.ip in listings}
-        unmanaged = {
-            address: named
-            for address in sorted(self._suspected)
-            if self._managed.owner(address) is None
-            and (named := _answers_for(address, listings[address.ip], self._kernel.links()))
-            and _is_unmanaged(address, present[address], place_of(named))
-            and not (
-                is_identical(address, named) and self.served_by_cohost(named[0].name, named[1])
-            )
+        self._suspected = {
+            address for address in self._suspected if address in present and address.ip in listings
         }
+        unmanaged: dict[Address, ConfiguredVip] = {}
+        for address in sorted(self._suspected):
+            if self._managed.owner(address) is not None:
+                continue
+            vip = _answers_for(address, listings[address.ip], self._kernel.links())
+            if vip is None or not _is_unmanaged(address, present[address], place_of(vip)):
+                continue
+            system, datum, _ = vip
+            if not (is_identical(address, vip) and self.served_by_cohost(system.name, datum)):
+                unmanaged[address] = vip
         self.points = frozenset((system.name, datum) for system, datum, _ in unmanaged.values())
-        identical = {one for one, named in unmanaged.items() if is_identical(one, named)}
+        identical = {address for address, vip in unmanaged.items() if is_identical(address, vip)}
         self._alarm(unmanaged_warning([*unmanaged], identical=identical) if unmanaged else None)
 
 
 def listed_as(
     address: Address, among: Iterable[ConfiguredVip], links: Mapping[str, Link]
 ) -> ConfiguredVip | None:
-    """Return the configured address, among those with the same IP, that a present one is."""
+    """Return the VIP in `among` to which a present address with the same IP belongs, or None."""
     for named in among:
         place = place_of(named)
         if place is None or is_copy(address, place.address.interface, links):
@@ -229,16 +233,16 @@ def unmanaged_here(system: System) -> list[Address]:
     :raises AddressError: the addresses cannot be listed.
     """
     table = listed()
-    found = []
-    for ip, named in data_of(system):
+    unmanaged = []
+    for ip, vip in data_of(system):
         here = table.places(ip)
-        place = place_of(named) if here else None
+        place = place_of(vip) if here else None
         for address in here:
-            if _answers_for(address, [named], table.links) is None:
+            if _answers_for(address, [vip], table.links) is None:
                 continue
             assigned = table.addresses[address]
-            unmarked = system.provider is None or not (marks() or _has_label(address, named))
-            own = unmarked and place is not None and address == place.address
-            if not own and _is_unmanaged(address, assigned, place):
-                found.append(address)
-    return found
+            unmarked = system.provider is None or not (marks() or _has_label(address, vip))
+            presumed_ours = unmarked and place is not None and address == place.address
+            if not presumed_ours and _is_unmanaged(address, assigned, place):
+                unmanaged.append(address)
+    return unmanaged

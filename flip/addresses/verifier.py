@@ -1,4 +1,8 @@
-"""Asks for a peer's VIPs as a client would, and reports who has answered. It keeps no state."""
+"""The peer's side of peer probes: asks for a VIP as a client would, and reports the responder.
+
+The owner's side is `flip.addresses.peer_probes`. A request names some VIPs and a *control*, one of
+the owner's own addresses on the link, whose reply shows that the link works.
+"""
 
 from __future__ import annotations
 
@@ -97,6 +101,7 @@ class Verifier:
         return b"" if hears else UNHEARD
 
     def _interface(self, request: ProbeRequest) -> str:
+        """Return this node's interface for the requested data point, or "" if there is none."""
         system = self._view.current.systems.get(request.system)
         if system is None or not is_probed(system) or request.place >= len(system.data):
             return ""
@@ -110,16 +115,16 @@ class Verifier:
     ) -> list[tuple[str, str | None]] | None:
         """Return each IP to ask for, with the source to ask from; None if that is impossible."""
         packed = (*request.vips, request.control) if request.control else request.vips
-        if any(len(one) not in (4, 16) for one in packed):
+        if any(len(packed_ip) not in (4, 16) for packed_ip in packed):  # bytes in IPv4 and IPv6
             return None
-        ips = [str(ip_address(one)) for one in packed]
-        own = self.own_addresses(interface)
-        source = source_for(ips[: len(request.vips)], own)
+        ips = [str(ip_address(packed_ip)) for packed_ip in packed]
+        own_addresses = self.own_addresses(interface)
+        source = source_for(ips[: len(request.vips)], own_addresses)
         # A control of the same IP version is asked for in exactly the same way.
-        same = len(packed[0])
-        found = [
-            (ip, source if len(one) == same else source_for([ip], own))
-            for ip, one in zip(ips, packed, strict=True)
+        vip_length = len(packed[0])
+        pairs = [
+            (ip, source if len(packed_ip) == vip_length else source_for([ip], own_addresses))
+            for ip, packed_ip in zip(ips, packed, strict=True)
         ]
         # A solicitation without a source is duplicate address detection, and could fail another's.
-        return None if any(":" in ip and not source for ip, source in found) else found
+        return None if any(":" in ip and not source for ip, source in pairs) else pairs

@@ -26,7 +26,7 @@ class AddressView:
     def __init__(self, config: Config, systems: Mapping[str, System]) -> None:
         self.config = config
         self.systems = systems
-        self.single_owner = {name for name, one in systems.items() if has_single_owner(one)}
+        self.single_owner = {name for name, system in systems.items() if has_single_owner(system)}
         self.vips = {ip for system in systems.values() for ip, _ in data_of(system)}
         any_link_local = any(map(is_link_local, self.vips))
         self.link_local = listings(systems.values(), is_link_local) if any_link_local else {}
@@ -39,7 +39,9 @@ class AddressView:
     @cached_property
     def cluster_vips(self) -> set[str]:
         """The single-owner IPs of all systems, including those that this node does not manage."""
-        others = (one for name, one in self.config.systems.items() if name not in self.systems)
+        others = (
+            system for name, system in self.config.systems.items() if name not in self.systems
+        )
         ips = {ip for system in others for ip, _ in data_of(system)}
         return self.vips | ips if ips else self.vips
 
@@ -47,13 +49,13 @@ class AddressView:
     def verifiers(self) -> Mapping[str, list[str]]:
         """The peers that can verify the VIPs of each probed system, if it has any."""
         me = self.config.id
-        found = {}
+        peers_by_system = {}
         for name, system in self.systems.items():
             peers = [id for id in self.config.servers_of(name) if id != me]
             if peers and is_probed(system):
                 # Each owner starts with its successor, which spreads the work.
-                found[name] = sorted(peers, key=lambda id: (id < me, id))
-        return found
+                peers_by_system[name] = sorted(peers, key=lambda id: (id < me, id))
+        return peers_by_system
 
 
 class ViewHolder:
@@ -91,21 +93,23 @@ def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
         return
     for datum in system.data:
         special = system.special.get(datum)
-        for member in (datum,) if special is None else special.members:
+        members = (datum,) if special is None else special.members
+        for member in members:
             ip = member.partition("/")[0]
             with suppress(ValueError, OSError):  # only the provider's data must be addresses
                 if system.provider is None and ":" not in ip:
                     inet_pton(AF_INET, ip)
-                yield str(ip_address(ip)) if ":" in ip else ip, (system, datum, member)
+                canonical = str(ip_address(ip)) if ":" in ip else ip
+                yield canonical, (system, datum, member)
 
 
 def listings(
     systems: Iterable[System], wanted: Callable[[str], object] = bool
 ) -> dict[str, list[ConfiguredVip]]:
     """Return where each `wanted` IP is configured; a link-local one may be on several links."""
-    found: dict[str, list[ConfiguredVip]] = {}
+    by_ip: dict[str, list[ConfiguredVip]] = {}
     for system in systems:
         for ip, named in data_of(system):
             if wanted(ip):
-                found.setdefault(ip, []).append(named)
-    return found
+                by_ip.setdefault(ip, []).append(named)
+    return by_ip

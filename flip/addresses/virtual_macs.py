@@ -1,4 +1,8 @@
-"""Keeps the virtual MACs of held data points reachable, and the gateways behind them."""
+"""Keeps the virtual MACs of held data points reachable, and the gateways behind them.
+
+A virtual MAC address moves between nodes with its VIPs. On the owner, it belongs to a macvlan
+interface on top of the configured one, the *parent*.
+"""
 
 from __future__ import annotations
 
@@ -31,15 +35,20 @@ def macvlan_to(gateway: str, parent: str, kernel: Kernel) -> str | None:
     links = kernel.links()
     macvlans = {name for name in filter(is_macvlan, links) if parent_of(name, links) == parent}
     hop = ip_address(gateway)
-    here = [one for one in (kernel.addresses() if macvlans else ()) if one.version == hop.version]
-    beside = {
-        one.interface
-        for one in here
-        if one.prefix < hop.max_prefixlen and hop in ip_network((one.ip, one.prefix), strict=False)
+    if not macvlans:
+        return None
+    present = [address for address in kernel.addresses() if address.version == hop.version]
+    source_interfaces = {
+        address.interface
+        for address in present
+        if address.prefix < hop.max_prefixlen
+        and hop in ip_network((address.ip, address.prefix), strict=False)
     }
-    if beside.isdisjoint({parent, *macvlans}):
-        beside = {one.interface for one in here if not one.ip.startswith("fe80:")}
-    return None if parent in beside else min(beside & macvlans, default=None)
+    if source_interfaces.isdisjoint({parent, *macvlans}):
+        source_interfaces = {
+            address.interface for address in present if not address.ip.startswith("fe80:")
+        }
+    return None if parent in source_interfaces else min(source_interfaces & macvlans, default=None)
 
 
 class VirtualMacRefresh:
@@ -89,7 +98,10 @@ class VirtualMacRefresh:
         self._points = dict.fromkeys(filter(self._has_macvlan, self._points))
         self._schedule()
         assignments = (self._managed[point].assignment for point in self._points)
-        for macvlan, address in {one.macvlan: one.addresses[0] for one in assignments}.items():
+        address_by_macvlan = {
+            assignment.macvlan: assignment.addresses[0] for assignment in assignments
+        }
+        for macvlan, address in address_by_macvlan.items():
             if macvlan and self._managed.is_valid(address, now) and not self._disputed(address):
                 self._kernel.refresh(macvlan).addErrback(self._failed)
 

@@ -2,6 +2,10 @@
 
 No acquisition waits for a challenge, and the first one follows the reply to a conflict probe. The
 failover from a dead host thus costs no extra time or packet.
+
+This applies to two nodes with a witness; `flip.addresses.owner_proofs` exchanges the challenges and
+proofs. A data point is *yielded* from the peer's first proof until the peer falls silent, or until
+gossip works again.
 """
 
 from __future__ import annotations
@@ -167,6 +171,7 @@ class Yielding:
             self._timers.start(self._pause * self._rng.uniform(1, 1 + JITTER), self._round)
 
     def _challenge_conflicts(self) -> None:
+        """Challenge the down peer for the data points that another host answers for, at `RATE`."""
         answered = self._conflicts.answered if self._peer_is_down else ()
         self._attempts = {
             point: self._attempts.get(point) or _Attempts()
@@ -223,13 +228,18 @@ class Yielding:
             self._end(watched, point)
 
     def _is_silent(self, system: str, silence: _Silence) -> bool:
+        """Return whether the peer has missed enough challenges to have lost a data point."""
         if silence.midway is None:
             return False
         # As for a failure vote, the witness must show that this node's own network still works.
         connected = self._ask_witness(silence.midway) or self._proofs.peer in self._roster.confirmed
-        return connected and silence.misses >= MISSES + self._lease_wait(system) / self._pause
+        if not connected:
+            return False
+        lease_rounds = self._lease_wait(system) / self._pause
+        return silence.misses >= MISSES + lease_rounds
 
     def _lease_wait(self, system: str) -> float:
+        """Return the seconds for which `wait_for_lease` delays a takeover."""
         addressing = self._view.current.systems[system].addressing
         if addressing is None or not addressing.wait_for_lease:
             return 0.0
