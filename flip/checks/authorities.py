@@ -1,4 +1,4 @@
-"""The trusted authorities of an HTTPS check, which a thread reads again for each probe.
+"""The certificate authorities of an HTTPS check, which a thread reads again for each probe.
 
 Clients do not need this node's copy, so a disk that hangs or fails neither blocks the event loop
 nor fails the check: the probe uses the authorities that were read last.
@@ -47,7 +47,7 @@ class Authorities(Generic[T]):
     def current(self, timeout: float) -> Deferred[T]:
         """Return the authorities, or fail with `CheckFailed`.
 
-        :param timeout: the further seconds to wait if there are no earlier ones.
+        :param timeout: the seconds to wait beyond `PATIENCE`, if no read has succeeded before.
         """
         self._start_read()
         if self._last is not None and self._is_stale:
@@ -90,6 +90,7 @@ class Authorities(Generic[T]):
             waiter.callback(result)
 
     def _fall_back(self, failure: Failure) -> T:
+        """Return the last authorities if the disk has hung or failed; otherwise raise."""
         error = failure.value
         if not isinstance(error, NoAnswer):
             failure.raiseException()

@@ -1,18 +1,30 @@
 """A periodic health check, and the health state that is derived from its results.
 
-The first result takes effect immediately; until then, a starting node acquires nothing. After that,
-`fall` consecutive failures make the node unhealthy and `rise` consecutive successes make it
-healthy. With `rise_on_start`, a starting node's check counts as failed instead. A failure during a
-stall of this node says nothing about the service and is ignored, but at most `fall` times in a row,
-so that constant stalls cannot hide a real failure. A link check has no schedule: kernel events are
-its results, and each takes effect once it has lasted for `fall_after` or `rise_after`. A pause
-voids every result of a probe, except those that decide the first state.
+`flip.checks.health` has one `HealthCheck` for each check of each system. It runs *probes*, counts
+their results, and applies its state to this node's eligibility: a failing check either excludes the
+node from the system, or *demotes* it by a penalty. The thresholds below, such as `fall` and `rise`,
+are settings of the check.
 
-A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
-then does a check with a `timeout_penalty` make the node unhealthy, and no timeout reverses that.
+Rules for checks that probe:
 
-A role check that does not pass is either *silent* or a standby. The answer that its `standby`
-setting names counts at once, and a probe without an answer never counts towards a standby.
+- The first result takes effect immediately; until then, a starting node acquires nothing. With
+  `rise_on_start`, a starting node's check counts as failed instead.
+- After that, `fall` consecutive failures make the check fail, and `rise` consecutive successes make
+  it pass.
+- A failure during a stall of this node says nothing about the service and is ignored, but at most
+  `fall` times in a row, so that constant stalls cannot hide a real failure.
+- While an operator has paused the system, results are void, except those of a role check and those
+  that decide the first state.
+- A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
+  then does a check with a `timeout_penalty` exclude the node, and no timeout reverses that.
+
+A *link check* does not probe. Kernel events are its results, and each takes effect once it has
+lasted for `fall_after` or `rise_after`.
+
+A *role check* passes on the node whose service is the primary. If it does not pass, the node is a
+*standby* if the service has answered, and the check is *silent* if it has not. The answer that the
+`standby` setting names counts at once, and a probe without an answer never counts towards a
+standby.
 """
 
 from __future__ import annotations
@@ -111,6 +123,7 @@ class HealthCheck:
     :param others_pass: returns whether the system's other checks leave this node healthy.
     :param paused: returns whether the system has been paused at any time since the given one.
     :param role_checked: receives the system and the state of a role check; see `Roles.checked`.
+    :ivar condition: the current state.
     """
 
     def __init__(
@@ -127,7 +140,9 @@ class HealthCheck:
         paused: Callable[[float], bool] = lambda since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
     ) -> None:
-        self.condition = CheckResults(None, clock.seconds(), 0, 0, "")
+        self.condition = CheckResults(
+            fit=None, since=clock.seconds(), successes=0, failures=0, reason=""
+        )
         self.check = check
         self._system = system
         self._others_pass = others_pass
@@ -139,10 +154,11 @@ class HealthCheck:
         self._stalled = stalled
         self._paused = paused
         self._note = note
-        self._began = self._watched = 0.0
+        self._began = 0.0  # when the last probe started
+        self._watched = 0.0  # when that probe started, or was last found to be stuck
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)
-        self._probe: Deferred[None] | None = None
+        self._probe: Deferred[None] | None = None  # the running probe
 
     @property
     def demotion(self) -> int | None:
@@ -151,8 +167,8 @@ class HealthCheck:
 
     def start(self) -> None:
         """Start checking; this node is ineligible until the first result."""
-        self._apply()
-        self._begin()
+        self._update_eligibility()
+        self._start_probe()
 
     def start_failed(self) -> None:
         """Start checking; the check counts as failed until it has risen."""
@@ -169,7 +185,7 @@ class HealthCheck:
 
     def memory(self) -> CheckMemory:
         """Return the current state."""
-        due = self._timers.deadline(self._begin)
+        due = self._timers.deadline(self._start_probe)
         state = self.condition._asdict()
         return CheckMemory(
             self._system,
@@ -182,15 +198,16 @@ class HealthCheck:
 
     def resume(self, memory: CheckMemory) -> None:
         """Start checking where the previous run has stopped."""
-        if (memory.role, memory.has_standby) != (self.check.role, self.check.standby is not None):
+        has_standby = self.check.standby is not None
+        if memory.role != self.check.role or memory.has_standby != has_standby:
             self.start_assuming()
             return
         self.condition = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
         if self.check.kind != "link":  # it may have been one in the previous run
             self.condition = self.condition._replace(differs_since=None)
-        self._apply()
+        self._update_eligibility()
         left = (memory.due or 0.0) - self._clock.seconds()
-        self._wait(min(left, self.check.interval), self._begin)
+        self._set_timer(min(left, self.check.interval), self._start_probe)
 
     def switch(self, check: Check, prober: Prober) -> None:
         """Apply new check settings, and probe with them now; the health state is kept."""
@@ -203,19 +220,20 @@ class HealthCheck:
         if check.probe != before.probe:
             self.condition = self.condition._replace(differs_since=None)
         # The result of a different probe says nothing about the role.
-        renewed = check.role and (not before.role or check.probe != before.probe)
-        if renewed:
+        role_unknown = check.role and (not before.role or check.probe != before.probe)
+        if role_unknown:
             self.condition = self.condition._replace(fit=None, presumed=False)
-        if renewed or not check.role:
+        if role_unknown or not check.role:
             self.condition = self.condition._replace(silent=False)
         if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, 0)
-        self._apply()
-        if (check.kind == "link") != (before.kind == "link") or renewed:
+        self._update_eligibility()
+        schedule_changed = (check.kind == "link") != (before.kind == "link")
+        if schedule_changed or role_unknown:
             self.stop()
-            self._timers.stopped = False
+            self._timers.stopped = False  # `stop` has discarded the running probe; allow new ones
         if self._probe is None:
-            self._begin()
+            self._start_probe()
 
     def retire(self) -> None:
         """Stop checking, and withdraw the effect on this node's eligibility."""
@@ -233,37 +251,41 @@ class HealthCheck:
         now = self._clock.seconds()
         self._timers.clear()
         self.condition = before._replace(
-            successes=int(passes),
-            failures=int(not passes),
+            successes=1 if passes else 0,
+            failures=0 if passes else 1,
             reason=problem or "",
             differs_since=None,
         )
         if before.fit is passes:
-            if before.presumed:
+            if before.presumed:  # the presumed failure is now a real one
                 self._become(False)
-            elif before.differs_since is not None:
-                self._apply()
+            elif before.differs_since is not None:  # a flap has ended before it counted
+                self._update_eligibility()
             return
         since = now if before.differs_since is None else before.differs_since
         waiting = self.condition._replace(differs_since=since)
         due = waiting.changes_at(self.check)
-        if before.fit is None or missing or due is None or due <= now:
+        counts_at_once = before.fit is None or missing
+        if counts_at_once or due is None or due <= now:
             self._become(passes)
             return
         reason = problem or f"{self.check.target} has not been up for long enough (rise_after)"
         self.condition = waiting._replace(reason=reason)
         self._timers.start(due - now, self.link_changed, problem)
         if before.differs_since is None:
-            _log.info(
-                "{system}: {link} is {state}; the {check} {verb} if that lasts for {seconds:g} s",
-                system=self._system,
-                link=self.check.target,
-                state="up" if passes else "down",
-                check=self.check.title,
-                verb="passes" if passes else "fails",
-                seconds=round(due - now, 3),
-            )
-            self._apply()
+            self._log_link_delay(due - now, is_up=passes)
+            self._update_eligibility()
+
+    def _log_link_delay(self, seconds: float, *, is_up: bool) -> None:
+        _log.info(
+            "{system}: {link} is {state}; the {check} {verb} if that lasts for {seconds:g} s",
+            system=self._system,
+            link=self.check.target,
+            state="up" if is_up else "down",
+            check=self.check.title,
+            verb="passes" if is_up else "fails",
+            seconds=round(seconds, 3),
+        )
 
     def stop(self) -> None:
         """Cancel the running probe, and stop checking."""
@@ -271,75 +293,87 @@ class HealthCheck:
         if self._probe is not None:
             self._probe.cancel()
 
-    def _begin(self) -> None:
+    def _start_probe(self) -> None:
         if self.check.kind == "link":
             return
         self._began = self._watched = self._clock.seconds()
-        self._wait(self.check.timeout + STUCK_AFTER, self._overdue)
-        name = (self.check.name,) if self.check.name else ()  # an older `Prober` takes none
+        self._set_timer(self.check.timeout + STUCK_AFTER, self._probe_overdue)
+        name_argument = (
+            (self.check.name,) if self.check.name else ()
+        )  # an older `Prober` takes none
         # The probe may complete synchronously.
-        probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name)
-        probe.addCallbacks(lambda _: None, _error).addCallback(self._ended).addErrback(
+        probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name_argument)
+        probe.addCallbacks(lambda _: None, _as_check_failure).addCallback(
+            self._probe_ended
+        ).addErrback(
             lambda failure: _log.failure("unexpected error handling a health check result", failure)
         )
 
-    def _ended(self, error: CheckFailed | None) -> None:
+    def _probe_ended(self, error: CheckFailed | None) -> None:
         """Handle a probe's result: its failure, or None on success."""
         self._probe = None
         if self._timers.stopped:
             return
         # Schedule the next probe first, so that an exception below cannot stop the checks.
         elapsed = self._clock.seconds() - self._began
-        self._wait(self.check.interval - elapsed, self._begin)
-        if not self._is_paused(self._began):
+        self._set_timer(self.check.interval - elapsed, self._start_probe)
+        if not self._void_if_paused(self._began):
             self._judge(error)
 
-    def _overdue(self) -> None:
+    def _probe_overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
-        self._wait(self.check.interval, self._overdue)
+        self._set_timer(self.check.interval, self._probe_overdue)
         watched = self._watched
         self._watched = self._clock.seconds()
         if self._stalled(watched):
             return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._began
-        if not self._is_paused(watched):
+        if not self._void_if_paused(watched):
             self._judge(CheckTimedOut(f"still running after {elapsed:.0f} s and cannot be killed"))
 
     @property
     def _is_undecided(self) -> bool:
         return self.condition.fit is None or self.condition.presumed
 
-    def _is_paused(self, since: float) -> bool:
-        """Return whether a pause voids a result, which also ends the series before it."""
+    def _void_if_paused(self, since: float) -> bool:
+        """Return whether a pause voids a result; if so, also reset the counts of results."""
         if self._is_undecided or not self.check.pausable or not self._paused(since):
             return False
         self.condition = self.condition.uncounted()
         return True
 
-    def _wait(self, seconds: float, call: Callable[[], None]) -> None:
+    def _set_timer(self, seconds: float, call: Callable[[], None]) -> None:
         """Schedule the only pending call: the next probe, or the deadline of the running one."""
         self._timers.clear()
         self._timers.start(seconds, call)
 
     def _judge(self, error: CheckFailed | None) -> None:
-        name = self._system
-        before = self.condition
+        """Count the result of a probe: its failure, or None on success."""
         if error is None:
-            self._excused = 0
-            successes = before.successes + 1
-            self.condition = before.uncounted()._replace(successes=successes, reason="")
-            if before.fit is None or (not before.fit and successes >= self.check.rise):
-                self._become(True)
-            elif before.presumed:
-                self.condition = self.condition._replace(reason=UNPROVEN)
-            return
+            self._count_success()
+        else:
+            self._count_failure(error)
+
+    def _count_success(self) -> None:
+        before = self.condition
+        self._excused = 0
+        successes = before.successes + 1
+        self.condition = before.uncounted()._replace(successes=successes, reason="")
+        has_risen = not before.fit and successes >= self.check.rise
+        if before.fit is None or has_risen:
+            self._become(True)
+        elif before.presumed:
+            self.condition = self.condition._replace(reason=UNPROVEN)
+
+    def _count_failure(self, error: CheckFailed) -> None:
+        before = self.condition
         reason = error.details
         excusable = self._excused < self.check.fall and not isinstance(error, StandbyAnswer)
         if self._stalled(self._began) and excusable:
             self._excused += 1
             _log.info(
                 "{system}: {check} failure ignored because this node stalled: {reason}",
-                system=name,
+                system=self._system,
                 check=self.check.title,
                 reason=reason,
             )
@@ -354,7 +388,7 @@ class HealthCheck:
             count = f"{failures} of {self.check.fall}"
             _log.warn(
                 "{system}: the {check} failed ({count}): {reason}",
-                system=name,
+                system=self._system,
                 check=self.check.title,
                 count=count,
                 reason=reason,
@@ -383,7 +417,8 @@ class HealthCheck:
             self.condition = before._replace(unanswered=0, denials=before.denials + 1)
         counts = self.condition
         needed = 1 if self._is_undecided or isinstance(error, StandbyAnswer) else self.check.fall
-        if before.fit is False and not before.silent:
+        was_standby = before.fit is False and not before.silent
+        if was_standby:
             if counts.unanswered >= needed:
                 self._become(False, silent=True)
         elif counts.denials >= needed and not counts.unanswered:
@@ -392,19 +427,24 @@ class HealthCheck:
             self._become(False, silent=True)
 
     def _become(self, fit: bool, *, silent: bool = False, timed_out: bool = False) -> None:
-        was_eligible = self.demotion is not None
+        """Change the state, report that, and update this node's eligibility.
+
+        :param fit: whether the check now passes. See `CheckResults` for the other arguments.
+        """
+        was_eligible = self.demotion is not None  # a failure would only have demoted this node
         self.condition = self.condition._replace(silent=silent, timed_out=timed_out)
-        kind, text = self._passed(was_eligible) if fit else self._failed()
-        normal = fit or (self.check.role and not silent)
-        (_log.info if normal else _log.warn)("{system}: {text}", system=self._system, text=text)
+        kind, text = self._describe_pass(was_eligible) if fit else self._describe_failure()
+        is_normal = fit or (self.check.role and not silent)
+        log = _log.info if is_normal else _log.warn
+        log("{system}: {text}", system=self._system, text=text)
         if kind is not None:
             about = EventDetails(self._system, subject=self.check.name or None)
             self._note(kind, f"{self._system}: {text}", about)
         now = self._clock.seconds()
         self.condition = self.condition._replace(fit=fit, since=now, presumed=False)
-        self._apply()
+        self._update_eligibility()
 
-    def _passed(self, was_eligible: bool) -> tuple[str | None, str]:
+    def _describe_pass(self, was_eligible: bool) -> tuple[str | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""
         first = self._is_undecided
         title = self.check.title
@@ -413,30 +453,31 @@ class HealthCheck:
         after = self._clock.seconds() - self.condition.since
         again = "" if first else f" again, after {after:.1f} s"
         if was_eligible or not self._others_pass(self):
-            return None if first else "check-passed", f"the {title} passes{again}"
-        which = f": its {title} passes" if self.check.name and not first else ""
-        return "fit", f"this node is healthy{again}{which}"
+            kind = None if first else "check-passed"
+            return kind, f"the {title} passes{again}"
+        detail = f": its {title} passes" if self.check.name and not first else ""
+        return "fit", f"this node is healthy{again}{detail}"
 
-    def _failed(self) -> tuple[str, str]:
+    def _describe_failure(self) -> tuple[str, str]:
         """Return the kind of event and the message for a check that now fails."""
         failures = self.condition.failures
         penalty = self.demotion
-        often = "" if failures == 1 else f" {failures} times in a row"
-        why = f"its {self.check.title} failed{often}: {self.condition.reason}"
+        repeated = "" if failures == 1 else f" {failures} times in a row"
+        cause = f"its {self.check.title} failed{repeated}: {self.condition.reason}"
         if self.condition.silent:
-            why = f"its {self.check.title} gets no answer: {self.condition.reason}"
-            return "role", f"this node's role is unknown, {why}"
+            cause = f"its {self.check.title} gets no answer: {self.condition.reason}"
+            return "role", f"this node's role is unknown, {cause}"
         if self.check.standby is not None:
             return "role", f"this node is a standby, as its {self.check.title} reports"
         if self.check.role:
-            return "role", f"this node is a standby, {why}"
+            return "role", f"this node is a standby, {cause}"
         if penalty == 0:
-            return "demoted", f"this node keeps its rank (timeout_penalty is 0), but {why}"
+            return "demoted", f"this node keeps its rank (timeout_penalty is 0), but {cause}"
         if penalty:
-            return "demoted", f"this node is demoted by a penalty of {penalty}, {why}"
-        return "unfit", f"this node is unhealthy, {why}"
+            return "demoted", f"this node is demoted by a penalty of {penalty}, {cause}"
+        return "unfit", f"this node is unhealthy, {cause}"
 
-    def _apply(self) -> None:
+    def _update_eligibility(self) -> None:
         """Impose the effect of the current state, and only then withdraw the previous one."""
         check = self.check
         fit = self.condition.fit
@@ -460,6 +501,7 @@ class HealthCheck:
             self._withdraw(before)
 
     def _impose(self, cause: ExclusionCause, state: str) -> None:
+        """Exclude this node from the system; `state` completes the sentence "the check ..."."""
         # An interface name has no spaces, so this subject differs from those of a VIP's links.
         subject = f"check {self.check.name}"
         detailed = self.check.name or cause is ExclusionCause.LINK
@@ -472,7 +514,7 @@ class HealthCheck:
             self._eligibility.remove(exclusion.cause, exclusion.system, exclusion.subject)
 
 
-def _error(failure: Failure) -> CheckFailed:
+def _as_check_failure(failure: Failure) -> CheckFailed:
     """Return why a probe failed; log unexpected exceptions as bugs."""
     if isinstance(failure.value, CheckFailed):
         return failure.value

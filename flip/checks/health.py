@@ -1,4 +1,8 @@
-"""The health checks of all systems of a node, across configuration changes and restarts."""
+"""The health checks of all systems of a node, across configuration changes and restarts.
+
+A `Check` is the configuration of a check, and a `HealthCheck` is the object that runs it;
+`flip.checks.check` has the rules.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,9 @@ class HealthChecks:
 
     def _create_check(self, system: str, check: Check) -> HealthCheck:
         def others_pass(asking: HealthCheck) -> bool:
-            others = (one for one in self._checks[system] if one is not asking)
+            others = (
+                other_check for other_check in self._checks[system] if other_check is not asking
+            )
             return all(
                 other.condition.fit or other.demotion is not None or other.check.role
                 for other in others
@@ -94,27 +100,30 @@ class HealthChecks:
         self._prober = prober
         origins = system_origins(self._config.systems, config.systems)
         self._config = config
-        known = {(name, one.check): one for name, ones in self._checks.items() for one in ones}
+        by_settings = {
+            (name, runner.check): runner
+            for name, runners in self._checks.items()
+            for runner in runners
+        }
         previous = self._checks
         self._checks = {}
         for name in config.me.systems:
             checks = config.systems[name].checks
             running = previous.pop(name, [])
             kept = _match_running(running, checks)
-            self._checks[name] = [kept.get(one) or self._create_check(name, one) for one in checks]
-            for check, one in kept.items():
-                one.switch(check, prober)
-            for one in self._checks[name]:
-                if one in running:
-                    continue
-                alike = (known.get((origin, one.check)) for origin in origins[name])
-                if (former := next(filter(None, alike), None)) is not None:
-                    one.resume(former.memory())
-                else:
-                    (one.start_assuming if name in before else one.start)()
-            previous[name] = [one for one in running if one not in self._checks[name]]
-        for one in chain.from_iterable(previous.values()):
-            one.retire()
+            runners = [kept.get(check) or self._create_check(name, check) for check in checks]
+            self._checks[name] = runners
+            for check, runner in kept.items():
+                runner.switch(check, prober)
+            for runner in runners:
+                if runner not in running:
+                    alike = (by_settings.get((origin, runner.check)) for origin in origins[name])
+                    former = next(filter(None, alike), None)
+                    _start_added(runner, former, is_served=name in before)
+            previous[name] = [runner for runner in running if runner not in runners]
+        # Only the checks that were not kept are left.
+        for runner in chain.from_iterable(previous.values()):
+            runner.retire()
         self._lag_monitor.stop()
         self._watch_stalls()
         self._watch_links()
@@ -124,19 +133,20 @@ class HealthChecks:
 
         :param origins: the present systems that it continues.
         """
-        found = {}
+        states = {}
         if system.name in self._checks:
-            found = dict.fromkeys(
-                system.checks, CheckResults(True, self._clock.seconds(), 0, 0, "")
+            passing = CheckResults(
+                fit=True, since=self._clock.seconds(), successes=0, failures=0, reason=""
             )
+            states = dict.fromkeys(system.checks, passing)
         for origin in reversed([*origins]):
-            found |= dict(self.results(origin))
+            states |= dict(self.results(origin))
         kept = _match_running(self._checks.get(system.name, []), system.checks)
-        return found | {check: one.condition for check, one in kept.items()}
+        return states | {check: runner.condition for check, runner in kept.items()}
 
     def results(self, system: str) -> list[tuple[Check, CheckResults]]:
         """Return each check of a system with its state, in configuration order."""
-        return [(one.check, one.condition) for one in self._checks.get(system, ())]
+        return [(runner.check, runner.condition) for runner in self._checks.get(system, ())]
 
     @property
     def conditions(self) -> Mapping[str, CheckResults]:
@@ -149,11 +159,11 @@ class HealthChecks:
 
     def memory(self) -> ChecksMemory:
         """Return the state of all checks."""
-        return ChecksMemory(tuple(one.memory() for one in self._all()))
+        return ChecksMemory(tuple(runner.memory() for runner in self._all()))
 
     def resume(self, memory: ChecksMemory) -> None:
         """Let `start` continue the checks of the previous run."""
-        self._resumed = {(one.system, one.name): one for one in memory.checks}
+        self._resumed = {(state.system, state.name): state for state in memory.checks}
 
     def start(
         self,
@@ -167,43 +177,43 @@ class HealthChecks:
         """
         self._watch_stalls()
         for name, checks in self._checks.items():
-            for one in checks:
-                if (known := self._resumed.pop((name, one.check.name), None)) is not None:
-                    one.resume(known)
+            for runner in checks:
+                if (memory := self._resumed.pop((name, runner.check.name), None)) is not None:
+                    runner.resume(memory)
                 elif name in healthy:
-                    one.start_assuming(passing=one.check.name not in penalized.get(name, ()))
-                elif one.check.rise_on_start:
-                    one.start_failed()
+                    runner.start_assuming(passing=runner.check.name not in penalized.get(name, ()))
+                elif runner.check.rise_on_start:
+                    runner.start_failed()
                 else:
-                    one.start()
+                    runner.start()
         self._watch_links()
 
     def stop(self) -> None:
         """Stop all checks."""
         self._lag_monitor.stop()
         self._links.stop()
-        for one in self._all():
-            one.stop()
+        for runner in self._all():
+            runner.stop()
 
     def _all(self) -> Iterator[HealthCheck]:
         return chain.from_iterable(self._checks.values())
 
     def _watch_stalls(self) -> None:
-        if any(one.check.kind != "link" for one in self._all()):
+        if any(runner.check.kind != "link" for runner in self._all()):
             self._lag_monitor.start()
 
     def _watch_links(self) -> None:
-        if any(one.check.kind == "link" for one in self._all()):
+        if any(runner.check.kind == "link" for runner in self._all()):
             self._links.start()
             self._links_changed()
         else:
             self._links.stop()
 
     def _links_changed(self) -> None:
-        for one in self._all():
-            if one.check.kind == "link" and self._links.known:
-                name = one.check.target
-                one.link_changed(self._links.problem(name), missing=not self._links.exists(name))
+        for runner in self._all():
+            if runner.check.kind == "link" and self._links.known:
+                name = runner.check.target
+                runner.link_changed(self._links.problem(name), missing=not self._links.exists(name))
 
     def _stalled(self, since: float) -> bool:
         self._lag_monitor.check()
@@ -213,23 +223,41 @@ class HealthChecks:
         self._last_stall = self._clock.seconds()
 
 
+def _start_added(runner: HealthCheck, former: HealthCheck | None, *, is_served: bool) -> None:
+    """Start a check that a new configuration adds to a system.
+
+    :param former: the same check in a system that this one continues, as after a rename.
+    :param is_served: whether this node had the system before, so that it is presumed healthy.
+    """
+    if former is not None:
+        runner.resume(former.memory())
+    elif is_served:
+        runner.start_assuming()
+    else:
+        runner.start()
+
+
 def _match_running(
     running: list[HealthCheck], checks: tuple[Check, ...]
 ) -> dict[Check, HealthCheck]:
     """Pair new settings with running checks: by name, or by target if only the name is new."""
-    left = {one.check.name: one for one in running}
-    kept = {check: left.pop(check.name) for check in checks if check.name in left}
-    targets = {(one.check.kind, one.check.program): one for one in left.values()}
+    unmatched = {runner.check.name: runner for runner in running}
+    kept = {check: unmatched.pop(check.name) for check in checks if check.name in unmatched}
+    targets = {(runner.check.kind, runner.check.program): runner for runner in unmatched.values()}
     for check in checks:
         if check not in kept and (check.kind, check.program) in targets:
             kept[check] = targets.pop((check.kind, check.program))
     return kept
 
 
-def _severity(one: HealthCheck) -> tuple[bool, bool, int, bool]:
-    fit = one.condition.fit
-    penalty = one.demotion
-    if one.check.role:
-        return False, fit is None, 0, False
-    demotion = (penalty or 0) if fit is False else 0
-    return fit is False and penalty is None, fit is None, demotion, bool(one.condition.reason)
+def _severity(runner: HealthCheck) -> tuple[bool, bool, int, bool]:
+    """Return a sort key that is highest for the check in the worst state."""
+    fails = runner.condition.fit is False
+    undecided = runner.condition.fit is None
+    penalty = runner.demotion
+    if runner.check.role:  # a standby is healthy
+        return False, undecided, 0, False
+    excludes = fails and penalty is None
+    demotion = (penalty or 0) if fails else 0
+    has_recent_failure = bool(runner.condition.reason)
+    return excludes, undecided, demotion, has_recent_failure

@@ -72,12 +72,12 @@ class HttpProbe:
         check = self._check
         if not check.uses_tls:
             return None
-        named = urlsplit(f"//{check.host}" if check.host else check.target).hostname
+        hostname = urlsplit(f"//{check.host}" if check.host else check.target).hostname
         with self._errors.converted():
             from flip.checks.tls import TlsClient
 
             context = await self._authorities.current(check.timeout) if check.verify else None
-            name = check.server_name or named or ""
+            name = check.server_name or hostname or ""
             return TlsClient(name, self._ca_file, verify=check.verify, context=context)
 
     def _load_context(self) -> SSL.Context:
@@ -111,14 +111,17 @@ class HttpProbe:
     def _failed(self, failure: Failure, tls: TlsClient | None = None) -> None:
         if isinstance(failure.value, ResponseFailed | RequestTransmissionFailed):
             reasons = failure.value.reasons
-            reason = "; ".join((tls and tls.explain(one)) or _reason(one) for one in reasons)
+            reason = "; ".join(_reason(cause, tls) for cause in reasons)
         else:
             reason = described(failure)
         raise check_error(failure, f"{self._redacted_url}: {reason}")
 
 
-def _reason(failure: Failure) -> str:
+def _reason(failure: Failure, tls: TlsClient | None) -> str:
     """Return why a request failed on an established connection."""
+    tls_reason = None if tls is None else tls.explain(failure)
+    if tls_reason:
+        return tls_reason
     if failure.check(ConnectionClosed, CancelledError, OSError):
         return failure.getErrorMessage().rstrip(".")
     # The parser's errors have no public class, and quote the response, which may echo the URL.
@@ -135,8 +138,8 @@ class _Endpoints:
         self._longest = longest
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
-        found = endpoint(self._reactor, uri.host.decode("ascii").strip("[]"), uri.port)
-        target = _TimeLimitedEndpoint(self._reactor, found, self._longest)
+        unlimited = endpoint(self._reactor, uri.host.decode("ascii").strip("[]"), uri.port)
+        target = _TimeLimitedEndpoint(self._reactor, unlimited, self._longest)
         return target if self._tls is None else wrapClientTLS(self._tls, target)
 
 
@@ -159,9 +162,9 @@ class _TimeLimitedEndpoint:
 
     def _limit(self, protocol: Any) -> IProtocol:
         # As in `within`, a response that arrived during a stall is read first.
-        later = self._clock.callLater
-        end = protocol.transport.abortConnection
-        later(self._longest, later, 0, end)
+        call_later = self._clock.callLater
+        abort = protocol.transport.abortConnection
+        call_later(self._longest, call_later, 0, abort)
         return cast(IProtocol, protocol)
 
 

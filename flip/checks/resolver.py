@@ -65,12 +65,13 @@ class ThreadedResolver:
     ) -> IHostResolution:
         """Resolve a name as in `IHostnameResolver`; an unknown name yields no addresses."""
 
-        def deliver(found: Found) -> None:
-            for family, *_, (host, _, *rest) in found:
+        def deliver(results: Found) -> None:
+            for family, *_, socket_address in results:
+                host, _, *ipv6_fields = socket_address
                 kind = _KINDS.get(family)
                 if kind is not None and (addressTypes is None or kind in addressTypes):
                     resolutionReceiver.addressResolved(
-                        kind(transportSemantics, host, portNumber, *rest)
+                        kind(transportSemantics, host, portNumber, *ipv6_fields)
                     )
             resolutionReceiver.resolutionComplete()
 
@@ -86,10 +87,10 @@ class ThreadedResolver:
         return lookup
 
     def _look_up(self, name: str) -> None:
-        found: Found = ()
+        results: Found = ()
         with suppress(OSError, UnicodeError):  # unknown or invalid name
-            found = self._getaddrinfo(name, 0, type=socket.SOCK_STREAM)
-        self._reactor.callFromThread(self._end, name, found)
+            results = self._getaddrinfo(name, 0, type=socket.SOCK_STREAM)
+        self._reactor.callFromThread(self._end, name, results)
 
-    def _end(self, name: str, found: Found) -> None:
-        call_each(self._waiting.pop(name), found)
+    def _end(self, name: str, results: Found) -> None:
+        call_each(self._waiting.pop(name), results)

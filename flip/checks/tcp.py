@@ -97,7 +97,8 @@ class SendExpectProtocol(Protocol):
         self._received += data
         expected_at = self._received.find(self._expect, begin)
         standby_at = self._received.find(self._standby, begin) if self._standby else -1
-        if standby_at >= 0 and not 0 <= expected_at < standby_at:
+        expected_first = 0 <= expected_at < standby_at
+        if standby_at >= 0 and not expected_first:
             self.answered.errback(StandbyAnswer(f"received {_quoted(self._standby or b'')}"))
             self.transport.loseConnection()
         elif expected_at >= 0:

@@ -69,8 +69,9 @@ class TlsClient:
         """Return the reason for a failure of the connection, or None if TLS is not the cause."""
         if self._rejection is not None or not isinstance(failure.value, SSL.Error):
             return self._rejection
+        # OpenSSL's error queue: a list of (library, function, reason).
         details = failure.value.args[0] if failure.value.args else None
-        reasons = [one[-1] for one in details] if isinstance(details, list) else []
+        reasons = [entry[-1] for entry in details] if isinstance(details, list) else []
         if any(reason in NOT_TLS for reason in reasons):
             return 'the server does not speak TLS; use "http://" or another port'
         return f"TLS failed: {', '.join(reasons) or 'the server closed the connection'}"
