@@ -19,7 +19,8 @@ DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PRIVATE = frozenset(
     ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES")
 )
-FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds
+FIRST_PAUSE = 0.5  # seconds before a failed call is retried
+LONGEST_PAUSE = 30.0  # seconds
 PROVIDERS = frozenset(("address",))  # these names cannot collide with an absolute path
 # Ends the arguments in a record. No argument can contain NUL, and a version that does not know
 # argument lists fails to start such a hook instead of running it with other arguments.
@@ -52,8 +53,11 @@ class Hook(NamedTuple):
     @property
     def units(self) -> tuple[str, ...]:
         """The systemd units that this hook controls."""
-        _, argv, units, _ = self.program
-        return units if units and argv and argv[-1].endswith(UNITS_PROGRAM) else ()
+        argv = self.program.argv
+        units = self.program.arguments
+        if units and argv and argv[-1].endswith(UNITS_PROGRAM):
+            return units
+        return ()
 
     @property
     def provided(self) -> bool:
@@ -67,7 +71,14 @@ class Hook(NamedTuple):
 
     @property
     def recorded(self) -> tuple[str, ...]:
-        """The hook in the form that the journal stores."""
+        """The hook in the form that the journal stores, which is one of these:
+
+        - a program: its `argv`;
+        - a program with configured arguments: those, `_END_OF_ARGUMENTS`, and its `argv`;
+        - a provider: its name;
+        - a provider with a service: the service's record, `_END_OF_SERVICE`, and the provider's
+          name.
+        """
         if self.service is not None:
             return (*self.service.recorded, _END_OF_SERVICE, self.name) if self.runnable else ()
         if self.arguments is not None:

@@ -31,7 +31,7 @@ from flip.programs.spawning import above_standard_streams, discard_output, spawn
 from flip.timers import Timers
 
 Received = Callable[[int, bytes], None]  # called with the stream number and the data
-Ended = Callable[[int | None], None]
+Ended = Callable[[int | None], None]  # called with the exit code; see `Child.watch`
 
 
 class Child:
@@ -58,14 +58,14 @@ class Child:
             if given:
                 opened.append(_input_file(given))
             # If the daemon was started with closed standard streams, these may be 0, 1 or 2.
-            for n, fd in enumerate(opened):
-                opened[n] = above_standard_streams(fd)
-            out, out_end, err, err_end, *source = opened
-            nothing = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
+            for index, fd in enumerate(opened):
+                opened[index] = above_standard_streams(fd)
+            stdout_read, stdout_write, stderr_read, stderr_write, *stdin_fds = opened
+            no_input = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
             streams = (
-                (os.POSIX_SPAWN_DUP2, source[0], 0) if source else nothing,
-                (os.POSIX_SPAWN_DUP2, out_end, STDOUT),
-                (os.POSIX_SPAWN_DUP2, err_end, STDERR),
+                (os.POSIX_SPAWN_DUP2, stdin_fds[0], 0) if stdin_fds else no_input,
+                (os.POSIX_SPAWN_DUP2, stdout_write, STDOUT),
+                (os.POSIX_SPAWN_DUP2, stderr_write, STDERR),
             )
             self.pid = spawn(argv, environ, streams)
             expose(self.pid)
@@ -73,10 +73,10 @@ class Child:
             for fd in opened:
                 os.close(fd)
             raise
-        for fd in (out_end, err_end, *source):
+        for fd in (stdout_write, stderr_write, *stdin_fds):
             os.close(fd)
         self._reactor = reactor
-        self._pipes = (_Pipe(reactor, STDOUT, out), _Pipe(reactor, STDERR, err))
+        self._pipes = (_Pipe(reactor, STDOUT, stdout_read), _Pipe(reactor, STDERR, stderr_read))
         self._ended: Ended | None = None
         self._alive = True
         self._signalled = False

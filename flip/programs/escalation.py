@@ -32,7 +32,7 @@ class Escalation:
         self.due = began + timeout - grace
         self.reason = f"timed out after {timeout:g} s"
         self.verdict: str | None = None
-        self._latest = began + timeout if grace else math.inf
+        self._latest = began + timeout if grace else math.inf  # the last time for SIGKILL
         self._sent: Signal | None = None
 
     def escalate(self, now: float) -> Signal | None:
@@ -42,7 +42,8 @@ class Escalation:
             return None
         if self._sent is signal.SIGTERM:
             return self.kill(now, f"{self.reason}: terminated, then killed")
-        self._sent, self.due = signal.SIGTERM, min(now + GRACE, self._latest)
+        self._sent = signal.SIGTERM
+        self.due = min(now + GRACE, self._latest)
         self.verdict = f"{self.reason}: terminated"
         return self._sent
 

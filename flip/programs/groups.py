@@ -30,8 +30,8 @@ class GroupCall:
         self._least = least
         self._event = call.event
         self._hook = call.hook
-        down = call.event == DOWN
         self._undo = call.undo
+        down = call.event == DOWN
         self._left = list(call.members if down else reversed(call.members))  # used as a stack
         self._done: list[str] = []  # ends with the running member
         self._end: float | None = None  # the deadline of the whole sequence
@@ -75,7 +75,10 @@ class GroupCall:
         if self._event != DOWN:
             self._left.clear()
             if self._undo is not None:
-                self._event, self._hook, self._end = DOWN, self._undo, None
+                # Roll back: the started members become the stack, with a new deadline.
+                self._event = DOWN
+                self._hook = self._undo
+                self._end = None
                 self._left = self._done
                 self._done = []
 

@@ -68,7 +68,7 @@ def find_hook(
     if name == UNITS_HOOK:
         return Hook("units", _argv(OWN / name), arguments)
     refused = []
-    for place, meant in _candidates(name, base, hook_dir, path):
+    for place, ends_search in _candidates(name, base, hook_dir, path):
         reason = _refusal(place, user)
         if reason is None:
             if arguments == () and _is_own(place):
@@ -76,9 +76,9 @@ def find_hook(
             prefix = () if user is None else launcher(user, place)
             return Hook(name, (*prefix, *_argv(place)), arguments)
         refused.append(f"{place} {reason}")
-        if meant and os.path.isfile(place):
+        if ends_search and os.path.isfile(place):
             break
-    else:
+    else:  # no file has ended the search, so the name may be a command line
         if (advice := _as_list(name, arguments)) is not None:
             raise HookNotFound(advice)
     raise HookNotFound(f"{name!r}: {'; '.join(refused) or 'not a valid file name'}.")
@@ -119,10 +119,10 @@ def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
     :param path: the value of PATH.
     :raises ConfigError: lists every hook that cannot be found or executed.
     """
-    found, problems = search_hooks(config, path)
+    hooks, problems = search_hooks(config, path)
     if problems:
         raise ConfigError(str(config.path), tuple(chain.from_iterable(problems.values())))
-    return found
+    return hooks
 
 
 def search_hooks(
@@ -132,25 +132,28 @@ def search_hooks(
 
     :returns: the hooks, and the problems by system; "" has those of the node-wide notify program.
     """
-    found: dict[str, dict[str, Hook]] = {}
+    hooks: dict[str, dict[str, Hook]] = {}
     faults: list[ValidationIssue] = []
     find = cache(partial(find_hook, base=config.path.parent, hook_dir=config.hook_dir, path=path))
     for name in config.me.systems:
         system = config.systems[name]
-        found[name], users = {}, script_users(system, config.id)
+        hooks[name] = {}
+        users = script_users(system, config.id)
         for event, setting, hook in (*wanted_programs(system), *programs_of(system, config.id)):
             try:
-                found[name][event] = find(hook, user=users.get(event))
+                hooks[name][event] = find(hook, user=users.get(event))
             except HookNotFound as error:
-                found[name][event] = missing_hook(executable(hook))
+                hooks[name][event] = missing_hook(executable(hook))
                 faults.append(ValidationIssue(("cluster", "system", name, *setting), str(error)))
-        found[name] = with_built_in(system, found[name])
+        hooks[name] = with_built_in(system, hooks[name])
         faults += _unrunnable_checks(system, config.path.parent)
     problems: dict[str, tuple[Problem, ...]] = {}
-    for fault in (*faults, *_notified(config, path)[1]):
+    _, notify_faults = _notified(config, path)
+    for fault in (*faults, *notify_faults):
+        # The path of a system's setting begins with ("cluster", "system", NAME).
         name = str(fault.path[2]) if fault.path[0] == "cluster" else ""
         problems[name] = (*problems.get(name, ()), fault.problem)
-    return found, problems
+    return hooks, problems
 
 
 def missing_hook(name: str) -> Hook:
@@ -170,17 +173,17 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
     wanted: list[tuple[str, JsonPath, Program | None]] = [("", ("notify",), config.notify)]
     for name in config.me.systems:
         wanted.append((name, ("cluster", "system", name, "notify"), config.systems[name].notify))
-    found = {}
+    hooks = {}
     faults = []
     for name, place, program in wanted:
         if program is not None:
             try:
-                found[name] = find_hook(
+                hooks[name] = find_hook(
                     program, base=config.path.parent, hook_dir=config.hook_dir, path=path
                 )
             except HookNotFound as error:
                 faults.append(ValidationIssue(place, str(error)))
-    return found, faults
+    return hooks, faults
 
 
 def _unrunnable_checks(system: System, base: Path) -> Iterator[ValidationIssue]:
@@ -201,12 +204,12 @@ def _without_certificate(file: Path) -> str | None:
     try:
         if not stat.S_ISREG(file.stat().st_mode):  # opening a FIFO would block
             return "is not a regular file"
-        found = b"CERTIFICATE-----" in file.read_bytes()
+        has_certificate = b"CERTIFICATE-----" in file.read_bytes()
     except OSError as error:
         return f"cannot be read ({error.strerror})"
     except UnicodeEncodeError:
         return "is not a valid file name"
-    return None if found else "has no certificate in PEM format"
+    return None if has_certificate else "has no certificate in PEM format"
 
 
 def with_built_in(system: System, programs: Mapping[str, Hook]) -> dict[str, Hook]:
@@ -235,15 +238,16 @@ def wanted_programs(system: System) -> Iterator[tuple[str, JsonPath, Program]]:
             yield setting, (setting,), program
     for check in system.checks:
         if check.kind == "run":
-            yield check.hook_key, (*system.place_of(check)[3:], "run"), check.program
+            within_system = system.place_of(check)[3:]  # without ("cluster", "system", NAME)
+            yield check.hook_key, (*within_system, "run"), check.program
 
 
 def script_users(system: System, server: str) -> dict[str, str]:
     """Return the `user` of each of a server's programs that has one, by the key of its hook."""
     users = {check.hook_key: check.user for check in system.checks}
-    for at, entry in enumerate(system.keepalived_notify):
+    for index, entry in enumerate(system.keepalived_notify):
         if not entry.servers or server in entry.servers:
-            users |= {hook_key(at, setting): entry.user for setting in entry.programs}
+            users |= {hook_key(index, setting): entry.user for setting in entry.programs}
     return {key: user for key, user in users.items() if user is not None}
 
 
@@ -313,7 +317,8 @@ def _unrunnable(place: Path) -> str | None:
         # A NUL byte indicates a binary, which only the kernel can validate.
         return None if b"\0" in start else "is a script without a #! line such as #!/bin/sh"
     line = start[2:].split(b"\n", 1)[0]
-    interpreter = os.fsdecode((line.strip(b" \t").split() or [b""])[0])
+    words = line.split()
+    interpreter = os.fsdecode(words[0]) if words else ""
     if line.endswith(b"\r"):
         return "has Windows (CR LF) line endings (fix with: sed -i 's/\\r$//')"
     if not os.path.isabs(interpreter):

@@ -1,4 +1,8 @@
-"""Follows a resource from one system to another, so that the calls about it stay in order."""
+"""Follows a resource from one system to another, so that the calls about it stay in order.
+
+A *member* is one resource of a data point, such as a VIP. Jobs that share a *lane* run in order;
+see `flip.programs.queue`.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,9 @@ _address_of = lru_cache(maxsize=65536)(address_of)
 
 def identity(member: str) -> str:
     """Return what identifies a resource in any system: an address has no prefix length."""
-    return (_address_of(member) or member) if "/" in member or ":" in member else member
+    if "/" not in member and ":" not in member:  # nothing to normalize
+        return member
+    return _address_of(member) or member
 
 
 def members_of(system: System) -> frozenset[str]:
@@ -39,11 +45,11 @@ class ResourceListing:
 
     @cached_property
     def _systems(self) -> dict[str, list[str]]:
-        found: dict[str, list[str]] = {}
+        systems_by_identity: dict[str, list[str]] = {}
         for system, members in self.members.items():
             for member in members:
-                found.setdefault(identity(member), []).append(system)
-        return found
+                systems_by_identity.setdefault(identity(member), []).append(system)
+        return systems_by_identity
 
     def departed(self, system: str, members: Iterable[str]) -> list[str]:
         """Return those of `members` that `system` does not list."""
@@ -53,7 +59,9 @@ class ResourceListing:
     def successors(self, system: str, members: Iterable[str]) -> list[str]:
         """Return the systems that list what has departed from `system`, among `members`."""
         departed = map(identity, self.departed(system, members))
-        return sorted({successor for one in departed for successor in self._systems.get(one, ())})
+        return sorted(
+            {successor for resource in departed for successor in self._systems.get(resource, ())}
+        )
 
     def lanes(self, system: str, members: Iterable[str]) -> list[Hashable]:
         """Return the other lanes of a job about `members`, if each system is a lane.
@@ -64,7 +72,9 @@ class ResourceListing:
         departed = self.departed(system, members)
         if not departed:
             return []
-        return [*self.successors(system, departed), *((None, identity(one)) for one in departed)]
+        # A tuple cannot be mistaken for the lane of a system, which is its name.
+        member_lanes = ((None, identity(member)) for member in departed)
+        return [*self.successors(system, departed), *member_lanes]
 
 
 NO_SYSTEMS = ResourceListing({})

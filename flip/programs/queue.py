@@ -1,9 +1,17 @@
 """The queue, failure alarm and shutdown of the programs that are told what a node does.
 
-State hooks, keepalived's notify scripts and notify programs each have a queue of their own, so a
-slow program never delays one of a different kind. All queues follow the same rules:
+State hooks, keepalived's notify scripts and notify programs each have a `ProgramQueue` of their
+own, so a slow program never delays one of a different kind. Each supplies a `ProgramKind`, which
+turns jobs into calls.
 
-- Jobs that share a lane run one at a time, in the order in which they were added.
+A *job* is one piece of news, such as the acquisition of a data point. Its *topic* is what the news
+is about, its *lane* orders it among other jobs, and its *subject* selects the alarm that reports
+its failure. A *run* is some jobs of one lane, together with the calls that deliver them.
+
+All queues follow the same rules:
+
+- Jobs that share a lane run one at a time, in the order in which they were added. A job may occupy
+  further lanes besides its own.
 - A failed job is an alarm, until a job on its topic succeeds or reports a different state. A
   restart does not end it.
 """
@@ -130,6 +138,12 @@ class QueueRules:
 
 @dataclass(slots=True)
 class _Run(Generic[T]):
+    """Jobs that have started together.
+
+    :ivar results: the result of each of `calls`.
+    :ivar killed: whether the queue has killed the calls, which then do not count as failed.
+    """
+
     jobs: Sequence[Job[T]]
     calls: Sequence[EventCall]
     results: list[Deferred[HookResult]] = field(default_factory=list)
@@ -167,10 +181,10 @@ class ProgramQueue(Generic[T]):
         self._running: dict[Hashable, Job[T]] = {}  # the jobs of those runs, by topic
         self._failed: dict[Hashable, Job[T]] = {}  # by topic
         self._unreported: dict[str, None] = {}  # the subjects whose failures have changed
-        self._dropped: dict[Hashable, int] = {}  # by topic
-        self._started: dict[Hashable, float] = {}  # by lane
+        self._dropped: dict[Hashable, int] = {}  # how many jobs were dropped, by topic
+        self._started: dict[Hashable, float] = {}  # when each lane last started a run
         self._timers = Timers(clock)  # stopped when the queue is closed
-        self._drained: Deferred[None] | None = None
+        self._drained: Deferred[None] | None = None  # set while `drain` waits
         self._save: Callable[[Iterable[Job[T]]], None] = lambda failed: None
 
     @property
@@ -248,7 +262,11 @@ class ProgramQueue(Generic[T]):
 
     def clear(self, topics: Iterable[Hashable]) -> None:
         """End the alarm about these topics."""
-        self._report([job for topic in list(topics) if (job := self._failed.pop(topic, None))])
+        cleared = []
+        for topic in list(topics):  # a copy, because it may be a view of `failed`
+            if topic in self._failed:
+                cleared.append(self._failed.pop(topic))
+        self._report(cleared)
 
     def discard(self, topics: Sequence[Hashable]) -> None:
         """Remove the waiting jobs on these topics and end their alarm; running ones raise none."""
@@ -276,16 +294,17 @@ class ProgramQueue(Generic[T]):
             job.due = 0.0
         if not (self.idle or self._timers.stopped):
             self._wake(self._rules.delay)
-            self._drained = drained = Deferred[None]()
+            drained = Deferred[None]()
+            self._drained = drained
             if limit is None:
                 self._timers.start(BACKLOG_TIMEOUT, self._skip_backlog)
             else:
-                self._timers.start(limit / 2, self._make_way)
+                self._timers.start(limit / 2, self._make_way_for_final_jobs)
                 self._timers.start(limit, self._close)
             try:
                 await drained
             finally:
-                for step in (self._skip_backlog, self._make_way, self._close):
+                for step in (self._skip_backlog, self._make_way_for_final_jobs, self._close):
                     self._timers.cancel(step)
         self._close()
 
@@ -296,6 +315,7 @@ class ProgramQueue(Generic[T]):
             run.kill()
 
     def _close(self) -> None:
+        """Start no more jobs, and let `drain` return."""
         self._timers.stop()
         drained = self._drained
         self._drained = None
@@ -303,12 +323,14 @@ class ProgramQueue(Generic[T]):
             drained.callback(None)
 
     def _skip_backlog(self) -> None:
+        """Drop all waiting jobs except the final ones."""
         for job in self.waiting:
             if not job.final:
                 self._drop(job)
-        self._continue()
+        self._wake_or_close()
 
-    def _make_way(self) -> None:
+    def _make_way_for_final_jobs(self) -> None:
+        """Drop or kill the other jobs in the lanes that a waiting final job needs."""
         needed = {lane for job in self._waiting if job.final for lane in self._lanes(job)}
         for job in (*self._waiting, *self.running):
             if job.final or needed.isdisjoint(self._lanes(job)):
@@ -331,47 +353,57 @@ class ProgramQueue(Generic[T]):
     def _lanes(self, job: Job[T]) -> tuple[Hashable, ...]:
         return (job.lane, *self._kind.shared_lanes(job))
 
-    def _continue(self, delay: float | None = None) -> None:
+    def _wake_or_close(self, delay: float | None = None) -> None:
+        """Schedule a dispatch if jobs wait; otherwise close a draining queue that is idle."""
         if self._waiting:
             self._wake(self._rules.delay if delay is None else delay)
         elif self._drained is not None and not self._runs:
             self._close()
 
     def _wake(self, delay: float) -> None:
+        """Make sure that `_dispatch` runs within `delay` seconds."""
         due = self._timers.deadline(self._dispatch)
         if due is None or due > self._clock.seconds() + delay:
             self._timers.start(delay, self._dispatch)
 
     def _dispatch(self) -> None:
-        self._report(())
+        """Start a run in each lane that is ready, and schedule the jobs that are not due yet."""
+        self._report(())  # the alarms that `add` has ended
         now = self._clock.seconds()
         ready = self._ready()
         # The lane that has waited longest comes first, in case not all of them can run.
         for lane in sorted(ready, key=lambda lane: self._started.get(lane, -1.0)):
             # A call that cannot start ends at once, and its end may replace other jobs.
             jobs = [job for job in ready[lane] if job in self._waiting]
-            if jobs and len(self._runs) != self._rules.most_running and not self._timers.stopped:
+            has_capacity = len(self._runs) != self._rules.most_running
+            if jobs and has_capacity and not self._timers.stopped:
                 self._started[lane] = now
-                self._start(lane, _Run(*self._kind.begin(jobs)))
-        later = [job.due for job in self._waiting if job.due > now]
-        if later or self.idle:
-            self._continue(max(DELAY, min(later, default=now) - now))
+                chosen, calls = self._kind.begin(jobs)
+                self._start(lane, _Run(chosen, calls))
+        due_times = [job.due for job in self._waiting if job.due > now]
+        if due_times or self.idle:
+            next_due = min(due_times, default=now)
+            self._wake_or_close(max(DELAY, next_due - now))
 
     def _ready(self) -> dict[Hashable, list[Job[T]]]:
         """Return the due jobs that wait neither for a call nor for a job of a different lane."""
         now = self._clock.seconds()
         blocked = object()
-        taken: dict[Hashable, object] = {
+        # For each occupied lane, the lane of the ready jobs that have reserved it, or `blocked`.
+        # Jobs of one lane do not hold up each other here, because they may run together.
+        reserved_by: dict[Hashable, object] = {
             lane: blocked for job in self.running for lane in self._lanes(job)
         }
         ready: dict[Hashable, list[Job[T]]] = {}
         for job in self._waiting:
-            if job.due <= now:
-                lanes = self._lanes(job)
-                free = all(taken.get(lane, job.lane) == job.lane for lane in lanes)
-                taken |= dict.fromkeys(lanes, job.lane if free else blocked)
-                if free:
-                    ready.setdefault(job.lane, []).append(job)
+            if job.due > now:
+                continue
+            lanes = self._lanes(job)
+            if all(reserved_by.get(lane, job.lane) == job.lane for lane in lanes):
+                reserved_by |= dict.fromkeys(lanes, job.lane)
+                ready.setdefault(job.lane, []).append(job)
+            else:  # later jobs must not overtake this one
+                reserved_by |= dict.fromkeys(lanes, blocked)
         return ready
 
     def _start(self, lane: Hashable, run: _Run[T]) -> None:
@@ -384,17 +416,13 @@ class ProgramQueue(Generic[T]):
         ended.addErrback(lambda failure: _log.failure("unexpected error after a program", failure))
 
     def _ended(self, results: Sequence[tuple[bool, object]], lane: Hashable) -> None:
+        """Handle the end of a lane's run, given the success and the value of each call."""
         run = self._runs.pop(lane)
         for job in run.jobs:
             del self._running[job.topic]
         if self._timers.stopped:
             return
-        errors = [result for _, result in results if isinstance(result, Failure)]
-        error = "; ".join(map(_reason, errors)) if errors and not run.killed else None
-        succeeded = tuple(call for call, (good, _) in zip(run.calls, results, strict=True) if good)
-        for job in run.jobs:
-            job.succeeded += succeeded
-            job.error = "it was killed" if run.killed else error
+        error = _record_results(run, results)
         try:
             if error is not None:
                 self._fail(run.jobs, error)
@@ -402,17 +430,13 @@ class ProgramQueue(Generic[T]):
                 self.clear(job.topic for job in run.jobs if not job.silent)
             self._kind.ended(run.jobs)
         finally:
-            self._continue(None if run.calls else 0.0)
+            self._wake_or_close(None if run.calls else 0.0)
 
     def _fail(self, jobs: Sequence[Job[T]], error: str) -> None:
-        current = [
-            job
-            for job in jobs
-            if not job.silent
-            if all(later.state == job.state for later in self._topics.get(job.topic, ()))
-        ]
-        logged = current and self._alarm is not None  # with the alarm
-        if not logged and any(job.topic not in self._failed for job in jobs):
+        """Raise the alarm for failed jobs, or else log them, and queue their retries."""
+        current = [job for job in jobs if not job.silent and not self._is_superseded(job)]
+        logged_by_alarm = bool(current) and self._alarm is not None
+        if not logged_by_alarm and any(job.topic not in self._failed for job in jobs):
             _log.warn("{call} failed: {reason}", call=self._kind.describe(jobs), reason=error)
         self._failed |= {job.topic: job for job in current}
         self._report(current)
@@ -424,7 +448,12 @@ class ProgramQueue(Generic[T]):
                 if not self.awaits(job.topic)
             )
 
+    def _is_superseded(self, job: Job[T]) -> bool:
+        """Return whether a waiting job reports a different state of the same topic."""
+        return any(later.state != job.state for later in self._topics.get(job.topic, ()))
+
     def _report(self, changed: Sequence[Job[T]]) -> None:
+        """Save the failed jobs, and update the alarm of each subject whose failures changed."""
         subjects = self._unreported | dict.fromkeys(job.subject for job in changed)
         self._unreported = {}
         if subjects:
@@ -434,6 +463,19 @@ class ProgramQueue(Generic[T]):
         for subject in subjects:
             failed = [job for job in self._failed.values() if job.subject == subject]
             self._alarm(self._rules.alarm, self._kind.explain(failed) if failed else None, subject)
+
+
+def _record_results(run: _Run[T], results: Sequence[tuple[bool, object]]) -> str | None:
+    """Store a run's results in its jobs; return its error, unless it succeeded or was killed."""
+    failures = [result for _, result in results if isinstance(result, Failure)]
+    error = "; ".join(map(_reason, failures)) if failures and not run.killed else None
+    succeeded = tuple(
+        call for call, (success, _) in zip(run.calls, results, strict=True) if success
+    )
+    for job in run.jobs:
+        job.succeeded += succeeded
+        job.error = "it was killed" if run.killed else error
+    return error
 
 
 def _reason(failure: Failure) -> str:

@@ -99,7 +99,7 @@ class HookRunner:
         self._spawn = spawn
         self._running_hooks = running_hooks
         self._runs: set[_Run] = set()
-        self._ended: Deferred[None] | None = None
+        self._ended: Deferred[None] | None = None  # set by `end_all`
 
     def end_former(self) -> None:
         """Kill the hooks that the previous run recorded; the state directory must be locked."""
@@ -178,9 +178,8 @@ class _Run:
         self._call = call
         self._process = process
         # Debug level is enough for frequent calls, because a failure quotes the last line.
-        log_stdout, log_stderr = (
-            (_log.debug, _log.debug) if call.frequent else (_log.info, _log.warn)
-        )
+        log_stdout = _log.debug if call.frequent else _log.info
+        log_stderr = _log.debug if call.frequent else _log.warn
         self.output = HookOutput(
             lambda line: self._log_output(log_stdout, line),
             lambda line: self._log_output(log_stderr, line),
@@ -246,12 +245,12 @@ class _Run:
             self._log_output(_log.debug if self._call.frequent else _log.warn, dropped)
         if self.done.called:
             return
-        why = self._escalation.verdict or verdict(code)
-        if why is None:
+        reason = self._escalation.verdict or verdict(code)
+        if reason is None:
             self.done.callback(HookResult(self._reactor.seconds() - self._started))
             return
         killed = self._escalation.verdict is not None or (code is not None and code < 0)
-        details = failed(self._call, why, self.output.last)
+        details = failed(self._call, reason, self.output.last)
         self.done.errback(HookFailed(details, killed=killed, exit_status=None if killed else code))
 
     def _log_output(self, log: Callable[..., None], line: str) -> None:
@@ -274,13 +273,13 @@ def run_group(
     :returns: fires with the result, or fails with `HookFailed`.
     """
     group_call = GroupCall(call, call.timeout / len(call.members))
-    running: list[Deferred[HookResult]] = []
+    running: list[Deferred[HookResult]] = []  # holds only the current program, for `cancelled`
 
     def cancelled(_: object) -> None:
         group_call.abandon()
         running[-1].cancel()
 
-    async def go() -> HookResult:
+    async def run_members() -> HookResult:
         began = seconds()
         succeeded = 0
         failures: list[HookFailed] = []
@@ -305,5 +304,5 @@ def run_group(
         return HookResult(seconds() - began)
 
     done: Deferred[HookResult] = Deferred(cancelled)
-    Deferred.fromCoroutine(go()).addCallbacks(done.callback, done.errback)
+    Deferred.fromCoroutine(run_members()).addCallbacks(done.callback, done.errback)
     return done

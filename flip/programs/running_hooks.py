@@ -48,13 +48,11 @@ def parse(text: str) -> list[Entry]:
     entries = []
     for line in text.splitlines(keepends=True):
         words = line.split()
-        if (
-            line.endswith("\n")
-            and len(words) == 3
-            and words[0].isdecimal()
-            and words[1].isdecimal()
-        ):
-            entries.append(Entry(int(words[0]), int(words[1]), words[2]))
+        if not line.endswith("\n") or len(words) != 3:
+            continue
+        pid, start_time, boot = words
+        if pid.isdecimal() and start_time.isdecimal():
+            entries.append(Entry(int(pid), int(start_time), boot))
     return entries
 
 

@@ -7,6 +7,7 @@ first failure, so a service is never stopped under a VIP that could not be remov
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 
@@ -16,6 +17,11 @@ from flip.programs.call import HookCall, HookResult
 Run = Callable[[HookCall], Deferred[HookResult]]
 
 
+class _Step(NamedTuple):
+    run: Run
+    call: HookCall
+
+
 def run_with_service(call: HookCall, run_program: Run, run_provider: Run) -> Deferred[HookResult]:
     """Run a provider's call together with that of its service, if it has one.
 
@@ -23,19 +29,22 @@ def run_with_service(call: HookCall, run_program: Run, run_provider: Run) -> Def
     """
     if call.hook.service is None:
         return run_provider(call)
-    steps = [(run_program, call.of_service), (run_provider, call.without_service)]
-    return Deferred.fromCoroutine(_in_turn(*(steps[::-1] if call.event == "down" else steps)))
+    service = _Step(run_program, call.of_service)
+    provider = _Step(run_provider, call.without_service)
+    if call.event == "down":
+        return Deferred.fromCoroutine(_in_turn(provider, service))
+    return Deferred.fromCoroutine(_in_turn(service, provider))
 
 
-async def _in_turn(first: tuple[Run, HookCall], second: tuple[Run, HookCall]) -> HookResult:
-    earlier = await first[0](first[1])
+async def _in_turn(first: _Step, second: _Step) -> HookResult:
+    earlier = await first.run(first.call)
     try:
-        later = await second[0](second[1])
+        later = await second.run(second.call)
     except HookFailed as error:  # not clean, because the first step has had its effect
         raise HookFailed(
             error.details,
             killed=error.killed,
             refused=error.refused,
-            after_service=second[1].hook.provided,
+            after_service=second.call.hook.provided,
         ) from None
     return HookResult(earlier.duration + later.duration)

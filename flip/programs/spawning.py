@@ -80,15 +80,15 @@ def _inheritable() -> list[int]:
 
     Python creates none of these; they come from the process that started the daemon.
     """
-    found = []
+    descriptors = []
     for name in os.listdir("/dev/fd"):
         fd = int(name)
         try:
             if fd > STDERR and os.get_inheritable(fd):
-                found.append(fd)
+                descriptors.append(fd)
         except OSError:
             continue  # the descriptor that listdir itself used
-    return found
+    return descriptors
 
 
 def above_standard_streams(fd: int) -> int:

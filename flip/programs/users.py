@@ -31,19 +31,19 @@ def launcher(user: str, program: Path) -> tuple[str, ...]:
     setpriv = shutil.which("setpriv", path=DEFAULT_PATH)
     if setpriv is None:
         raise HookNotFound(f"Running {program} as {user} needs setpriv; install util-linux.")
-    names = (f"HOME={account.pw_dir}", f"USER={account.pw_name}", f"LOGNAME={account.pw_name}")
+    variables = (f"HOME={account.pw_dir}", f"USER={account.pw_name}", f"LOGNAME={account.pw_name}")
     ids = (f"--reuid={account.pw_uid}", f"--regid={gid}", f"--groups={gid}")
-    words = ("/usr/bin/env", *names, setpriv, *ids, "--inh-caps=-all")
+    words = ("/usr/bin/env", *variables, setpriv, *ids, "--inh-caps=-all")
     test = f'[ -x "$0" ] || exit {_NOT_EXECUTABLE}'
     try:
-        tried = run_command((*words, "/bin/sh", "-c", test, str(program)), timeout=TIMEOUT)
+        trial = run_command((*words, "/bin/sh", "-c", test, str(program)), timeout=TIMEOUT)
     except NoExitStatus as error:
         raise HookNotFound(f"{program} cannot be run as {user}: {error.details}.") from error
-    if tried.returncode == _NOT_EXECUTABLE:
+    if trial.returncode == _NOT_EXECUTABLE:
         raise HookNotFound(
             f"{program} cannot be executed by {user}; check its mode and that of its directories."
         )
-    if tried.returncode:
+    if trial.returncode:
         raise HookNotFound(
             f"{program} is to run as {user}, but user {os.geteuid()} may not change users. To let"
             " flip's service do that, run 'flip allow --script-users' as root, and then"
