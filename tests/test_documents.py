@@ -221,6 +221,7 @@ class CommandTests(SynchronousTestCase):
         wrong, count = [], 0
         for document in documents():
             text = re.sub(r" *\\\n *", " ", document.read_text())
+            text = text.replace(" && flip ", "\nflip ")
             for line in re.findall(r"^(?: {4}|(?=flip ))(?:\$ )?(?:\S*bin/)?(flip .*)", text, re.M):
                 if line.split()[1] not in COMMANDS or "[" in line:  # a message or a synopsis
                     continue

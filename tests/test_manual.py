@@ -1,15 +1,32 @@
 """The manual still has what the scenarios of `make test-hosts`, which CI does not run, follow."""
 
 import re
+import subprocess
 from pathlib import Path
 
-from hamcrest import assert_that, calling, empty, has_length, is_not, raises
+from hamcrest import assert_that, calling, empty, equal_to, has_length, is_not, raises
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests import manual
+from tests import manual, proxy_guide
+from tests.required import require
 
 HOSTS = Path(__file__).parent / "hosts"
 PROCEDURES = {name: one for name, one in vars(manual).items() if isinstance(one, manual.Procedure)}
+
+# Includes the guide's file as Debian's nginx.conf does, and needs no privileges.
+NGINX = """
+pid nginx.pid;
+events {}
+http {
+    access_log off;
+    client_body_temp_path temp;
+    proxy_temp_path temp;
+    fastcgi_temp_path temp;
+    uwsgi_temp_path temp;
+    scgi_temp_path temp;
+    include vip.conf;
+}
+"""
 
 
 def _source(*names):
@@ -38,3 +55,41 @@ class ManualTests(SynchronousTestCase):
         ):
             commands = manual.ROTATE_KEY._replace(**change).commands
             assert_that(calling(commands), raises(AssertionError))
+
+
+class ProxyGuideTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = Path(self.mktemp()).resolve()
+        self.directory.mkdir()
+
+    def assert_succeeds(self, *command):
+        result = subprocess.run(command, cwd=self.directory, capture_output=True, text=True)
+        assert_that(result.returncode, equal_to(0), result.stdout + result.stderr)
+
+    def test_scenario_types_every_block_of_commands(self):
+        scenario = _source("proxy.py")
+        phrases = re.findall(r'(?:self\.type\([\w.]+, |proxy_guide\.step\()f?"(.*?)"', scenario)
+        typed = {
+            proxy_guide.step(phrase.replace("{self.proxy}", proxy))
+            for phrase in phrases
+            for proxy in ("haproxy", "nginx")
+        }
+        assert_that(typed, equal_to({*proxy_guide.steps()}))
+
+    def test_output_may_differ_only_in_durations_and_omissions(self):
+        step = proxy_guide.Step("", "lb1 alive\n...\nlb2 alive 0.8 s ago\n")
+        assert_that(step.matches("lb1  alive\nmore\nlb2 alive 12 ms ago"))
+        assert_that(not step.matches("lb1 alive\nlb2 down 0.8 s ago"))
+
+    def test_haproxy_accepts_its_configuration(self):
+        require("haproxy")
+        (self.directory / "haproxy.cfg").write_text(proxy_guide.step("haproxy.cfg").file)
+        self.assert_succeeds("haproxy", "-c", "-f", "haproxy.cfg")
+
+    def test_nginx_accepts_its_configuration(self):
+        require("nginx")
+        text = proxy_guide.step("nginx -t").file
+        text = text.replace("192.0.2.10:80", "127.0.0.1:8080")  # the test binds each address
+        (self.directory / "vip.conf").write_text(text)
+        (self.directory / "nginx.conf").write_text(NGINX)
+        self.assert_succeeds("nginx", "-t", "-e", "stderr", "-p", ".", "-c", "nginx.conf")

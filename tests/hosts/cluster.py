@@ -35,9 +35,9 @@ def report(text):
 class ClusterCase(SynchronousTestCase):
     """A test with its own network and hosts."""
 
-    def boot(self, count, packages=(), trees=()):
+    def boot(self, count, packages=(), trees=(), stem="web"):
         """Boot fresh hosts, which find the package in /mnt."""
-        self.network = Network(self, packages)
+        self.network = Network(self, packages, stem)
         shutil.copy(built_package(), self.network.shared / "flip-ha.deb")
         self.hosts = self.network.boot(count, trees)
         self.addCleanup(self.save_journals)

@@ -79,6 +79,13 @@ def build_tree(packages):
     return derive_tree(packages, f"apt-get -qq update; {install}; apt-get clean")
 
 
+def build_tree_with_downloads(packages):
+    """Return the base with packages that are downloaded, so that a host can install them."""
+    download = f"apt-get -qq --download-only install {' '.join(packages)}"
+    upgrades = "apt-get -qq --download-only full-upgrade"
+    return derive_tree(["downloads", *packages], f"apt-get -qq update; {download}; {upgrades}")
+
+
 def build_upgradable_tree():
     """Return the base with everything downloaded that an upgrade to the next release needs."""
     sources = f"sed -i s/{RELEASE}/{NEXT_RELEASE}/ /etc/apt/sources.list"
@@ -87,9 +94,13 @@ def build_upgradable_tree():
 
 
 class Network:
-    """The bridge and the client. `shared` is a directory that every host mounts at /mnt."""
+    """The bridge and the client. `shared` is a directory that every host mounts at /mnt.
 
-    def __init__(self, case, packages=()):
+    :ivar stem: the name of each host, without its number.
+    """
+
+    def __init__(self, case, packages=(), stem="web"):
+        self.stem = stem
         self.tree = build_tree(packages)
         self.case = case
         self.directory = Path(mkdtemp(prefix="flip-hosts-"))
@@ -133,13 +144,13 @@ class Network:
 
 
 class Host:
-    """The host webN, with the address 192.0.2.N. Its files survive a loss of power."""
+    """Host number N, with the address 192.0.2.N. Its files survive a loss of power."""
 
     def __init__(self, network, number):
         self.network = network
         self.tree = network.tree
         self.number = number
-        self.name = f"web{number}"
+        self.name = f"{network.stem}{number}"
         self.address = f"192.0.2.{number}"
         self.namespace = f"{network.name}-{self.name}"
         self.hierarchy = Path(output("findmnt", "-nf", "-oTARGET", "-tcgroup2"))

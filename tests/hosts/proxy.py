@@ -1,0 +1,270 @@
+"""docs/guides/proxy.md, typed as it is printed on two empty hosts, with HAProxy and with nginx."""
+
+import json
+import re
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from subprocess import DEVNULL, PIPE
+
+from hamcrest import assert_that, contains_string, empty, equal_to, less_than
+
+from flip.config.parsing.document import parse
+from tests import proxy_guide
+from tests.hosts.cluster import ClusterCase, report
+from tests.hosts.machines import ENVIRONMENT, build_tree_with_downloads, output
+from tests.hosts.traffic import Pings, Removals
+from tests.waiting import wait_until
+
+FILE = "/etc/flip/flip.json"
+VIP, IPV6_VIP = "192.0.2.10", "2001:db8::10"
+BACKENDS = ("192.0.2.21", "192.0.2.22")
+HANDOVER = 1.0  # seconds of outage; less than any failure detection
+REACTION = 8.0  # seconds within which a node would have taken over
+CERTIFICATE = (
+    "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=site -keyout key.pem -out chain.pem;"
+    " cat chain.pem key.pem > /etc/ssl/private/site.pem"
+)
+
+
+class GuideCase(ClusterCase):
+    """The hosts lb1 and lb2, and two backends on the client.
+
+    :cvar proxy: the name of the proxy's package and unit.
+    :cvar proxy_file: the configuration file that the guide writes for it.
+    """
+
+    proxy: str
+    proxy_file: str
+
+    def setUp(self):
+        tree = build_tree_with_downloads(["curl", "nftables", "haproxy", "nginx"])
+        self.boot(2, trees=[tree, tree], stem="lb")
+        self.lb1, self.lb2 = self.hosts
+        self.start_backends()
+        self.everywhere("cp /mnt/flip-ha.deb /root/flip-ha_0_all.deb")
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self.prepare, self.hosts))
+        printed = self.type(self.lb1, "flip init")
+        self.lb2.run(re.search(r"^\s*(flip init --from .*)$", printed, re.M)[1])
+        for host in self.hosts:
+            with self.edited_systems(host) as systems:
+                systems.update(proxy_guide.settings("ip"))
+            self.type(host, "flip check")
+        self.wait_until_served_by(self.lb1)
+        self.wait_until_healthy()
+
+    def prepare(self, host):
+        self.type(host, "./flip-ha_")
+        self.type(host, "ip_nonlocal_bind")
+        self.type(host, f"apt install -y {self.proxy}")
+        self.type(host, "curl -si")
+        self.type(host, "nftables.conf")
+
+    def start_backends(self):
+        self.network.ip("link set lo up")
+        for address in BACKENDS:
+            self.network.ip(f"address add {address}/24 dev bridge0")
+            server = [sys.executable, "-I", "-m", "http.server", "--bind", address, "8080"]
+            self.network.spawn(*server, cwd=self.network.shared, stdout=DEVNULL, stderr=DEVNULL)
+
+    def type(self, host, words, status=0):
+        """Run the guide's block that has some words, and compare its output with the guide's."""
+        step = proxy_guide.step(words)
+        script = step.script.replace("apt update\n", "")  # the hosts reach no mirror
+        script = script.replace("systemctl reboot\n", "")  # only `Host.shut_down` can follow one
+        script = re.sub(r"(systemctl \w+) haproxy", rf"\1 {self.proxy}", script)
+        result = host.attempt(f"cd; export DEBIAN_FRONTEND=noninteractive\n{script}")
+        transcript = f"{host}: {script}{result.stdout}"
+        assert_that(result.returncode, equal_to(status), transcript)
+        assert_that(step.matches(result.stdout), f"not the guide's output: {transcript}")
+        return result.stdout
+
+    @contextmanager
+    def edited_systems(self, host):
+        """Yield the systems of a host's file, and save the changes."""
+        settings, _ = parse(host.run(f"cat {FILE}").encode())
+        yield settings["cluster"]["system"]
+        host.write("/root/edited", json.dumps(settings))
+        host.run(f"cp /root/edited {FILE}")
+
+    def client(self, script):
+        """Run a shell command on the client, without this machine's proxy settings."""
+        process = self.network.spawn("sh", "-c", script, stdout=PIPE, env=ENVIRONMENT)
+        return process.communicate()[0]
+
+    def wait_until_served_by(self, host, url=f"http://{VIP}/"):
+        """Return the seconds until only this host has the VIP, and a backend answers through it."""
+        request = f"curl -skIg --max-time 0.3 {url}"
+
+        def serves():
+            headers = self.client(request).lower()
+            return " 200 ok" in headers and f"x-served-by: {host}" in headers
+
+        return wait_until(lambda: self.holders(VIP) == [host] and serves(), f"{host} serves {url}")
+
+    def wait_for_alarm(self, code):
+        for host in self.hosts:
+            wait_until(
+                lambda host=host: f"[{code}]" in host.attempt("flip status").stdout,
+                f"{host} raises {code}",
+            )
+
+    @contextmanager
+    def unmoved(self):
+        """Assert that no host loses an address."""
+        removals = Removals(self.network, self.hosts)
+        yield
+        assert_that(removals.stop(), empty())
+
+    def revive(self, host):
+        host.power_on()
+        host.wait_until_booted()
+
+    def fail_over(self):
+        self.type(self.lb1, "flip status")
+        request = proxy_guide.step("x-served-by")
+        wait_until(lambda: request.matches(self.client(request.script)), "the client is served")
+
+        self.type(self.lb1, "systemctl stop", status=1)
+        self.wait_until_served_by(self.lb2)
+        self.type(self.lb1, "systemctl start")
+        report(f"proxy started: back after {self.wait_until_served_by(self.lb1):.1f} s")
+        self.wait_until_healthy()
+
+        self.lb1.run(f"systemctl kill --signal=STOP {self.proxy}")
+        report(f"proxy hangs: failover after {self.wait_until_served_by(self.lb2):.1f} s")
+        self.lb1.run(f"systemctl kill --signal=CONT {self.proxy}")
+        self.wait_until_served_by(self.lb1)
+        self.wait_until_healthy()
+
+        self.lb1.cut_power()
+        report(f"power cut: failover after {self.wait_until_served_by(self.lb2):.1f} s")
+        self.type(self.lb2, "# on lb2", status=1)
+        self.revive(self.lb1)
+        self.wait_until_served_by(self.lb1)
+        self.wait_until_healthy()
+
+    def patch(self):
+        pings = Pings(self.network, [VIP])
+        self.type(self.lb1, "flip drain")
+        self.wait_until_served_by(self.lb2)
+        self.type(self.lb1, "full-upgrade")
+        self.lb1.shut_down("reboot")
+        self.revive(self.lb1)
+        assert_that(self.holders(VIP), equal_to([self.lb2]))
+        self.type(self.lb1, "flip undrain")
+        self.wait_until_served_by(self.lb1)
+        self.wait_until_healthy()
+        pings.stop()
+        report(f"patch lb1: {pings}")
+        assert_that(pings.outage, less_than(HANDOVER))
+
+    def change_setting(self, name):
+        """Copy a setting from the guide into both files, and reload both nodes."""
+        for host in self.hosts:
+            with self.edited_systems(host) as systems:
+                systems["ip"].update(proxy_guide.settings(name))
+        if name == "failback":  # the guide shows the output for this one
+            self.type(self.lb1, "flip reload")
+        for host in self.hosts:
+            host.run("flip reload")
+
+    def add_listeners(self, host):
+        """Make a host's proxy listen for IPv6 and for HTTPS."""
+        host.run("sysctl net.ipv6.conf.eth0.disable_ipv6=0")
+        host.run(f"ip address add 2001:db8::{host.number}/64 dev eth0 nodad")
+        host.run(f"cd; {CERTIFICATE}")
+        added = "\n".join(proxy_guide.listeners(self.proxy))
+        text = host.run(f"cat {self.proxy_file}") + "\n"
+        host.write(self.proxy_file, re.sub(f"{VIP}:80;?\n", rf"\g<0>{added}\n", text))
+        self.type(host, "systemctl reload")
+
+    def reconfigure(self):
+        self.network.ip("address add 2001:db8::fe/64 dev bridge0 nodad")
+        with self.unmoved():
+            self.change_setting("failback")
+            self.add_listeners(self.lb2)
+            self.add_listeners(self.lb1)
+            self.change_setting("data")
+            self.wait_until_served_by(self.lb1, f"http://[{IPV6_VIP}]/")
+            self.wait_until_served_by(self.lb1, f"https://{VIP}/")
+            self.wait_until_healthy()
+
+        self.lb1.run(f"systemctl stop {self.proxy}")
+        self.wait_until_served_by(self.lb2, f"http://[{IPV6_VIP}]/")
+        with self.unmoved():
+            self.lb1.run(f"systemctl start {self.proxy}")
+            wait_until(lambda: "RETURNED" in self.lb1.attempt("flip status").stdout, "lb1 waits")
+        self.lb1.run("flip undrain")
+        self.wait_until_served_by(self.lb1, f"http://[{IPV6_VIP}]/")
+
+    def follow_the_guide(self):
+        self.fail_over()
+        self.patch()
+        self.reconfigure()
+
+
+class NginxTests(GuideCase):
+    proxy = "nginx"
+    proxy_file = "/etc/nginx/conf.d/vip.conf"
+
+    def test_set_up_fail_over_patch_and_reconfigure(self):
+        self.follow_the_guide()
+
+
+class HaproxyTests(GuideCase):
+    proxy = "haproxy"
+    proxy_file = "/etc/haproxy/haproxy.cfg"
+
+    def test_set_up_fail_over_patch_and_reconfigure(self):
+        self.follow_the_guide()
+
+    def test_each_partition_has_the_documented_result(self):
+        self.network.ip("link set lb1 nomaster")
+        wait_until(lambda: self.lb2 in self.holders(VIP), "lb2 takes over")
+        self.network.ip("link set lb1 master bridge0")
+        self.wait_until_recovered()
+
+        self.network.ip("link set lb2 nomaster")
+        self.assert_stays_on([self.lb1])
+        self.network.ip("link set lb2 master bridge0")
+        self.wait_until_recovered()
+
+        self.everywhere("nft insert rule inet filter input th dport 2200 drop")
+        self.wait_for_alarm("address-yielded")
+        self.wait_until_served_by(self.lb1)
+        self.everywhere("systemctl reload nftables")
+        self.wait_until_recovered()
+
+        self.isolate_ports("on")
+        wait_until(lambda: self.holders(VIP) == self.hosts, "both hold the VIP")
+        self.assert_stays_on(self.hosts)
+        self.isolate_ports("off")
+        self.wait_until_recovered()
+
+        with self.unmoved():
+            sysctl = ["ip", "netns", "exec", self.network.name, "sysctl"]
+            output(*sysctl, "net.ipv4.icmp_echo_ignore_all=1")
+            self.wait_for_alarm("witness-unreachable")
+        self.lb1.cut_power()
+        self.assert_stays_on([])
+        assert_that(self.lb2.attempt("flip health").stdout, contains_string("CRITICAL"))
+        self.lb2.run("flip confirm-down lb1 --force")
+        self.wait_until_served_by(self.lb2)
+
+    def isolate_ports(self, state):
+        """Set whether the bridge drops all frames between the hosts."""
+        for host in self.hosts:
+            self.network.ip(f"link set {host} type bridge_slave isolated {state}")
+
+    def assert_stays_on(self, hosts):
+        deadline = time.monotonic() + REACTION
+        while time.monotonic() < deadline:
+            assert_that(self.holders(VIP), equal_to(hosts))
+            time.sleep(0.1)
+
+    def wait_until_recovered(self):
+        self.wait_until_healthy()
+        self.wait_until_served_by(self.lb1)

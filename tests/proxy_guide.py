@@ -1,0 +1,59 @@
+"""The commands, outputs and settings of docs/guides/proxy.md."""
+
+import json
+import re
+from typing import NamedTuple
+
+from tests.manual import DOCS
+
+PAGE = DOCS / "guides" / "proxy.md"
+STEP = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.M | re.S)
+SETTINGS = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
+HERE_DOCUMENT = re.compile(r"<<'EOF'\n(.*?)^EOF$", re.M | re.S)
+DURATION = re.compile(r"[\d.]+ m?s\b")
+
+
+class Step(NamedTuple):
+    """A block of commands, and the output that the guide shows below it, if any."""
+
+    script: str
+    output: str
+
+    @property
+    def file(self):
+        """The text of the file that the commands write."""
+        (text,) = HERE_DOCUMENT.findall(self.script)
+        return text
+
+    def matches(self, printed):
+        """Return whether an output is the one shown. `...` is any text, and durations may vary."""
+        parts = [re.escape(part.strip()) for part in _normalized(self.output).split("...")]
+        return not self.output or bool(re.fullmatch(".*".join(parts), _normalized(printed)))
+
+
+def _normalized(text):
+    return " ".join(DURATION.sub("DURATION", text).lower().split())
+
+
+def steps():
+    """Return every block of commands."""
+    return [Step(*found) for found in STEP.findall(PAGE.read_text())]
+
+
+def step(words):
+    """Return the only block of commands that contains some words."""
+    found = [candidate for candidate in steps() if words in candidate.script]
+    assert len(found) == 1, f"{PAGE.name} has {len(found)} blocks with {words!r}"
+    return found[0]
+
+
+def settings(name):
+    """Return the only JSON fragment that sets a name."""
+    fragments = [json.loads(f"{{{text}}}") for text in SETTINGS.findall(PAGE.read_text())]
+    (found,) = (fragment for fragment in fragments if name in fragment)
+    return found
+
+
+def listeners(proxy):
+    """Return the lines that make a proxy listen for IPv6 and for HTTPS."""
+    return re.findall(rf"^\| {proxy} \| `(.*)` \|$", PAGE.read_text(), re.M | re.I)
