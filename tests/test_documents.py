@@ -293,7 +293,7 @@ class TutorialTests(SynchronousTestCase):
         hooks = find_hooks(load(self.file, id="web2"), os.defpath)
         assert_that(hooks, has_key("ip"))
         shown = re.findall(r"^    (web\d has .*)$", self.page, re.M)
-        assert_that(shown, has_length(2))
+        assert_that(shown, has_length(4))
         for event, there in (("alive", True), ("down", False)):
             for name in shown:
                 node, datum = name.split(" has ")
