@@ -1,4 +1,9 @@
-"""Conversion of a validated configuration file into typed values."""
+"""Conversion of a validated configuration file into typed values.
+
+`flip.config.loading` calls `config` once a file has no errors. Durations change from milliseconds
+to seconds here. The *digest* is a hash of the settings that determine placement; nodes compare it
+to notice that their configurations differ, so its input must never change for an existing file.
+"""
 
 from __future__ import annotations
 
@@ -88,8 +93,8 @@ def layout(file: Section) -> Layout:
 
 def _servers(parts: PartialDocument) -> dict[str, Server]:
     """Return the servers by ID, in placement order."""
-    found = [_server(id, server) for id, server in parts.servers.items()]
-    return {server.id: server for server in sorted(found, key=_order)}
+    servers = [_server(id, server) for id, server in parts.servers.items()]
+    return {server.id: server for server in sorted(servers, key=_order)}
 
 
 def _server(id: str, server: Section) -> Server:
@@ -108,12 +113,15 @@ def _server(id: str, server: Section) -> Server:
 
 
 def _order(server: Server) -> tuple[bool, float, str]:
+    """Return the sort key for placement: lowest priority first, unset last, then by ID."""
     return server.priority is None, server.priority or 0.0, server.id
 
 
 def _systems(parts: PartialDocument, id: str | None = None) -> dict[str, System]:
     """Return the systems, sorted by name, with the overrides of server `id` applied."""
-    return {name: _system(name, one, parts, id) for name, one in sorted(parts.systems.items())}
+    return {
+        name: _system(name, system, parts, id) for name, system in sorted(parts.systems.items())
+    }
 
 
 def _system(name: str, system: Section, parts: PartialDocument, id: str | None) -> System:
@@ -160,14 +168,15 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
 
 def seen_by(config: Config, id: str) -> Config:
     """Return a configuration with the ID and the `config` overrides of a different server."""
-    servers = (config.me, config.servers.get(id, config.me))
-    if not any(server.config or server.system_config for server in servers):
+    viewer = config.servers.get(id, config.me)
+    if not any(server.config or server.system_config for server in (config.me, viewer)):
         return replace(config, id=id)
-    systems = {name: _overridden(one, servers[1]) for name, one in config.systems.items()}
+    systems = {name: _overridden(system, viewer) for name, system in config.systems.items()}
     return replace(config, id=id, systems=systems)
 
 
 def _overridden(system: System, server: Server) -> System:
+    """Return a system as it is on `server`, with that server's `config` overrides."""
     overrides = server.overrides(system.name) if system.name in server.systems else {}
     config = {**system.common_config, **overrides}
     data = [points.as_written(system.special.get(datum, datum)) for datum in system.data]
@@ -183,7 +192,11 @@ def with_revision(
     homes: Mapping[str, Mapping[str, str]],
     fenced: Mapping[str, frozenset[str]] = MappingProxyType({}),
 ) -> Config:
-    """Return `config` as a committed revision, which takes precedence over any file."""
+    """Return `config` as a committed revision, which takes precedence over any file.
+
+    :param homes: the default owner of each data point, by system.
+    :param fenced: the data points whose leases must not be granted yet, by system.
+    """
     systems = {
         name: replace(system, homes=homes.get(name, {}), fenced=fenced.get(name, frozenset()))
         for name, system in config.systems.items()
@@ -197,12 +210,12 @@ def with_revision(
 
 def digest_of(quorum: int, servers: Iterable[Server], systems: Iterable[System]) -> bytes:
     """Return an 8-byte, platform-independent hash of the settings that determine placement."""
-    described = {
+    digest_input = {
         "quorum": quorum,
         "servers": {server.id: _server_digest_input(server) for server in servers},
         "systems": {system.name: _system_digest_input(system) for system in systems},
     }
-    text = json.dumps(described, sort_keys=True, separators=(",", ":"), ensure_ascii=True)
+    text = json.dumps(digest_input, sort_keys=True, separators=(",", ":"), ensure_ascii=True)
     return hashlib.sha256(text.encode("ascii")).digest()[:8]
 
 

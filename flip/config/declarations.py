@@ -108,11 +108,13 @@ ADDRESS = {"type": "string", "format": "ip", "description": "an IPv4 or IPv6 add
 
 
 def milliseconds(least: int, most: int = 24 * 3600 * 1000) -> dict[str, Any]:
+    """Return the schema of a duration."""
     description = f"a number of milliseconds from {least} to {most}"
     return {"type": "number", "minimum": least, "maximum": most, "description": description}
 
 
 def whole(least: int, most: int) -> dict[str, Any]:
+    """Return the schema of an integer in a range, including both ends."""
     description = f"an integer from {least} to {most}"
     return {"type": "integer", "minimum": least, "maximum": most, "description": description}
 
@@ -154,7 +156,7 @@ SCRIPT_USER = Setting(
 
 def value_of(settings: Iterable[Setting], section: Mapping[str, Any], name: str) -> Any:
     """Return the value of setting `name` in `section`, or its default."""
-    return section.get(name, next(one.default for one in settings if one.name == name))
+    return section.get(name, next(setting.default for setting in settings if setting.name == name))
 
 
 def structure(description: str, settings: Iterable[Setting]) -> dict[str, Any]:

@@ -47,7 +47,8 @@ def _prefix(text: str, length: str, longest: int) -> int:
 
 def never_of_one(packed: bytes) -> str | None:
     """Return the reason why an address cannot be assigned to a host, or None if it can."""
-    if packed[0] == 0xFF if len(packed) == 16 else 224 <= packed[0] < 240:
+    is_multicast = packed[0] == 0xFF if len(packed) == 16 else 224 <= packed[0] < 240
+    if is_multicast:
         return "is a multicast address, which cannot be assigned to a host"
     if packed == _BROADCAST:
         return "is the broadcast address, which cannot be assigned to a host"
@@ -64,12 +65,12 @@ def is_loopback(packed: bytes) -> bool:
 def of_network(packed: bytes, prefix: int) -> str | None:
     """Return a warning if an address is its subnet's network or broadcast address, else None."""
     bits = 8 * len(packed)
-    others = (1 << (bits - prefix)) - 1
-    if others <= 1:
+    host_mask = (1 << (bits - prefix)) - 1
+    if host_mask <= 1:
         return None  # a point-to-point link or a single address
-    rest = int.from_bytes(packed) & others
-    if rest == 0:
+    host_part = int.from_bytes(packed) & host_mask
+    if host_part == 0:
         return f"is the network address of a /{prefix} subnet, not a host address"
-    if rest == others and bits == 32:
+    if host_part == host_mask and bits == 32:
         return f"is the broadcast address of a /{prefix} subnet, not a host address"
     return None

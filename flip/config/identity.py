@@ -30,7 +30,9 @@ def identify(servers: Mapping[str, Any]) -> str:
     names = {name.lower(), name.lower().partition(".")[0]}
     named = [id for id in servers if id.lower() in names]
     local = [id for id, server in servers.items() if _has_local_address(server)]
-    matches = [id for id in named if id in local] if named and local else named or local
+    matches = named or local
+    if named and local:
+        matches = [id for id in named if id in local]
     if len(matches) == 1:
         return matches[0]
     if matches:

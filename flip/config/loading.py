@@ -1,4 +1,9 @@
-"""Entry points that load and validate a configuration file, reporting all errors at once."""
+"""Entry points that load and validate a configuration file, reporting all errors at once.
+
+A file is parsed, checked against the JSON schema, and stripped of its invalid values. The rules of
+each section then run on what remains. Only a file without errors is built into a `Config` and
+examined for warnings.
+"""
 
 from __future__ import annotations
 
@@ -123,11 +128,13 @@ def read_document(path: Path | str) -> Document:
     try:
         document = read(os.fspath(path))
         if not isinstance(document.value, dict):
-            found = shown(document.value)
+            description = shown(document.value)
             # do not quote it: it contains the key
             if isinstance(document.value, str) and "{" in document.value:
-                found = 'a string that contains one; remove the outer quotes and unescape each \\"'
-            raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {found}"))
+                description = (
+                    'a string that contains one; remove the outer quotes and unescape each \\"'
+                )
+            raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {description}"))
     except UnparsableDocument as error:
         raise ConfigError(str(path), (error.problem,)) from None
     for server in servers_of(document.value).values():
@@ -181,12 +188,13 @@ def from_document(
 
 
 def _promoting(interfaces: Iterable[str]) -> list[str]:
-    found = []
+    """Return the interfaces, including "all", on which `promote_secondaries` is on."""
+    names = []
     for name in ("all", *interfaces):
         with suppress(OSError):
             if Path(INTERFACES, name, "promote_secondaries").read_bytes().strip() != b"0":
-                found.append(name)
-    return found
+                names.append(name)
+    return names
 
 
 def _mounts() -> dict[str, str]:
@@ -243,7 +251,7 @@ def _own_id(
     faults: list[ValidationIssue],
 ) -> str | None:
     """Return this node's ID from --id, FLIP_ID, the file or the host; None if there is none."""
-    known = parts.servers
+    servers = parts.servers
     for candidate, source in (
         (id, "--id"),
         (environ.get("FLIP_ID") or None, "FLIP_ID"),
@@ -251,15 +259,15 @@ def _own_id(
     ):
         if candidate is None:
             continue
-        if candidate in known:
+        if candidate in servers:
             return candidate
-        if known:
-            hint = suggestion(candidate, known)
+        if servers:
+            hint = suggestion(candidate, servers)
             message = f"unknown server {shown(candidate)} (from {source}){hint}"
             faults.append(ValidationIssue(("id",), message))
         return None
     try:
-        return identify(known)
+        return identify(servers)
     except UnidentifiedHost as error:
         message = f"missing, and {error}; specify the server ID here, with --id or in FLIP_ID"
         faults.append(ValidationIssue(("id",), message))

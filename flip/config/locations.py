@@ -102,10 +102,10 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     if close is not None:
         if _look_alike(name, close):
             # JSON escapes make the difference visible and can be pasted into the file.
-            here = json.dumps(name)
-            there = json.dumps(close)
+            written = json.dumps(name)
+            expected = json.dumps(close)
             note = "It looks the same but uses different Unicode characters"
-            return f"; did you mean {shown(close)}? {note}: {there}, not {here}"
+            return f"; did you mean {shown(close)}? {note}: {expected}, not {written}"
         return f"; did you mean {shown(close)}?"
     more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
     return f"; available: {printable(', '.join(names[:MOST_NAMES])) or 'none'}{more}"
@@ -117,7 +117,7 @@ def not_a_system(node: str) -> str:
 
 
 class Suggestions:
-    """A bounded cache of `suggestion` suggestions for unknown names.
+    """A bounded cache of the results of `suggestion` for unknown names.
 
     Each suggestion scans all known names, so only the first `MOST_GUESSES` unknown names get one.
     That is enough to reveal a systematic mistake.
@@ -133,10 +133,10 @@ class Suggestions:
         return self._cache.get(name, "")
 
 
-def _look_alike(one: str, other: str) -> bool:
+def _look_alike(first: str, second: str) -> bool:
     """Return whether two names differ only in non-ASCII characters, which may be look-alikes."""
-    one = normalize("NFC", one)
-    other = normalize("NFC", other)
-    return len(one) == len(other) and not any(
-        a != b and (a + b).isascii() for a, b in zip(one, other, strict=True)
+    first = normalize("NFC", first)
+    second = normalize("NFC", second)
+    return len(first) == len(second) and not any(
+        a != b and (a + b).isascii() for a, b in zip(first, second, strict=True)
     )

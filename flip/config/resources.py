@@ -1,4 +1,9 @@
-"""The identity of a resource, independent of the system and the group that contain it."""
+"""The identity of a resource, independent of the system and the group that contain it.
+
+A *resource* is a member of a data point (such as a VIP) or one of its systemd units. A change of
+configuration can move it to a different data point or system; the functions here let the reconciler
+and the consensus follow it. A *slot* is a resource together with its present place.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +40,8 @@ def slots(system: System) -> Iterator[ResourceSlot]:
     """Yield every resource of a system: the members and the units of each data point."""
     for datum in system.data:
         point = system.special.get(datum)
-        for member in (datum,) if point is None else point.members:
+        members = (datum,) if point is None else point.members
+        for member in members:
             yield ResourceSlot(resource_of(member), system.name, datum)
         for unit in system.units:
             yield ResourceSlot(unit_resource(unit, datum), system.name, datum)
@@ -55,9 +61,8 @@ def linked_slots(system: System) -> Iterator[ResourceSlot]:
     """Like `slots`, but with `linked_resource`."""
     for datum in system.data:
         point = system.special.get(datum)
-        members, config = (
-            ((datum,), system.config) if point is None else (point.members, point.config)
-        )
+        members = (datum,) if point is None else point.members
+        config = system.config if point is None else point.config
         for member in members:
             yield ResourceSlot(linked_resource(member, config), system.name, datum)
         for unit in system.units:
@@ -68,21 +73,19 @@ def changed_slots(
     before: Mapping[str, System], after: Mapping[str, System]
 ) -> tuple[set[ResourceSlot], set[ResourceSlot]]:
     """Return the slots that a change removes, and those that it adds."""
-    old, new = (
-        {
-            one
-            for name, system in these.items()
-            if system != those.get(name)
-            for one in slots(system)
-        }
-        for these, those in ((before, after), (after, before))
-    )
+    old = {slot for system in _differing(before, after).values() for slot in slots(system)}
+    new = {slot for system in _differing(after, before).values() for slot in slots(system)}
     return old - new, new - old
+
+
+def _differing(systems: Mapping[str, System], others: Mapping[str, System]) -> dict[str, System]:
+    """Return those of `systems` that `others` lacks, or has with different settings."""
+    return {name: system for name, system in systems.items() if system != others.get(name)}
 
 
 def resources_by_system(systems: Mapping[str, System]) -> dict[str, tuple[str, ...]]:
     """Return the resources of each system."""
-    return {name: tuple(one.resource for one in slots(systems[name])) for name in systems}
+    return {name: tuple(slot.resource for slot in slots(systems[name])) for name in systems}
 
 
 def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
@@ -92,41 +95,43 @@ def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
     the systems from which it takes resources, as after a rename, a split or a merger.
     """
     lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
-    found = {}
+    by_system = {}
     for name, resources in after.items():
-        donors = [one for one in lost if lost[one] and not lost[one].isdisjoint(resources)]
+        donors = [
+            former for former in lost if lost[former] and not lost[former].isdisjoint(resources)
+        ]
         if name in before:
             emptied = bool(donors) and lost[name] == set(before[name])
-            passed_on = emptied and any(not lost[name].isdisjoint(one) for one in after.values())
+            passed_on = emptied and any(
+                not lost[name].isdisjoint(listed) for listed in after.values()
+            )
             donors = donors if passed_on else [name]
-        found[name] = donors
-    return found
+        by_system[name] = donors
+    return by_system
 
 
 def sources(
     before: Resources, after: Resources, among: Collection[str]
 ) -> dict[str, tuple[str, ...]]:
     """Return, for each system after a change, those of `among` that listed its new resources."""
-    found = {}
+    by_system = {}
     for name, resources in after.items():
         gained = set(resources).difference(before.get(name, ()))
-        found[name] = tuple(
-            sorted(one for one in among if gained.intersection(before.get(one, ())))
+        by_system[name] = tuple(
+            sorted(former for former in among if gained.intersection(before.get(former, ())))
         )
-    return found
+    return by_system
 
 
 def system_origins(
     before: Mapping[str, System], after: Mapping[str, System]
 ) -> dict[str, list[str]]:
     """Return the `origins` of systems, without examining the unchanged ones."""
-    old, new = (
-        resources_by_system({name: one for name, one in these.items() if one != those.get(name)})
-        for these, those in ((before, after), (after, before))
-    )
+    old = resources_by_system(_differing(before, after))
+    new = resources_by_system(_differing(after, before))
     return {name: [name] for name in after} | origins(old, new)
 
 
 def exclusive_slots(systems: Mapping[str, System]) -> set[ResourceSlot]:
     """Return every resource of the exclusive systems."""
-    return {one for system in systems.values() if system.exclusive for one in slots(system)}
+    return {slot for system in systems.values() if system.exclusive for slot in slots(system)}

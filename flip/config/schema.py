@@ -1,4 +1,8 @@
-"""JSON schema validation, with readable errors for missing, unknown and invalid settings."""
+"""JSON schema validation, with readable errors for missing, unknown and invalid settings.
+
+`conforms` decides quickly whether a file is valid. Only if it is not does jsonschema run, and its
+errors are reworded here. A *form* is one alternative of an "anyOf".
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ _SECTIONS = (
     ("cluster.system.NAME", SYSTEM),
     ("a data point", POINT),
     # A misplaced "name" or "host" more likely describes a server.
-    ("cluster.system.NAME.check", [one for one in CHECK if one.name not in ("name", "host")]),
+    (
+        "cluster.system.NAME.check",
+        [setting for setting in CHECK if setting.name not in ("name", "host")],
+    ),
 )
 
 
@@ -49,17 +56,17 @@ def _validator() -> Any:
     return extend(Draft202012Validator, keywords)(_schema(), format_checker=checker)
 
 
-def _items(validator: Any, asked: Any, value: Any, _schema: Any) -> Iterator[ValidationError]:
+def _items(validator: Any, item_schema: Any, value: Any, _schema: Any) -> Iterator[ValidationError]:
     """Implement the "items" keyword efficiently for lists of up to a million items.
 
     The jsonschema implementation prepares the schema again for each item. This one assumes that an
     item schema with "anyOf" has no other constraints.
     """
     if isinstance(value, list):
-        forms = [validator.evolve(schema=form) for form in asked.get("anyOf", [asked])]
+        forms = [validator.evolve(schema=form) for form in item_schema.get("anyOf", [item_schema])]
         for at, item in enumerate(value):
             if not any(form.is_valid(item) for form in forms):
-                yield from validator.descend(item, asked, path=at)
+                yield from validator.descend(item, item_schema, path=at)
 
 
 def _unique(_validator: Any, _unique: bool, value: Any, _schema: Any) -> Iterator[ValidationError]:
@@ -73,6 +80,7 @@ def _unique(_validator: Any, _unique: bool, value: Any, _schema: Any) -> Iterato
 
 
 def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
+    """Reword one error of jsonschema."""
     path: JsonPath = tuple(error.absolute_path)
     value: Any = error.instance
     schema: Any = error.schema
@@ -80,16 +88,9 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
     if "propertyNames" in error.absolute_schema_path:
         yield ValidationIssue((*path, value), f"invalid name; expected {schema['description']}")
     elif error.validator == "additionalProperties":
-        known = schema["properties"]
-        for name in value:
-            if name not in known:
-                yield ValidationIssue((*path, name), f"unknown setting{_hint(name, known)}")
+        yield from _unknown(path, value, schema["properties"])
     elif error.validator == "required":
-        # jsonschema provides the missing name only as part of its message text.
-        for name in needed:
-            if name not in value:
-                expected = schema["properties"][name]["description"]
-                yield ValidationIssue((*path, name), f"missing; expected {expected}")
+        yield from _missing(path, value, needed, schema["properties"])
     elif error.validator == "anyOf" and (form := _form(value, schema)) is not None:
         for inner in error.context or ():
             if inner.schema_path[0] == form:
@@ -99,6 +100,22 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
     else:
         found = _found(path, value)
         yield ValidationIssue(path, f"expected {schema['description']}, not {found}")
+
+
+def _unknown(path: JsonPath, section: Any, properties: Any) -> Iterator[ValidationIssue]:
+    for name in section:
+        if name not in properties:
+            yield ValidationIssue((*path, name), f"unknown setting{_hint(name, properties)}")
+
+
+def _missing(
+    path: JsonPath, section: Any, required: list[str], properties: Any
+) -> Iterator[ValidationIssue]:
+    # jsonschema provides the missing name only as part of its message text.
+    for name in required:
+        if name not in section:
+            expected = properties[name]["description"]
+            yield ValidationIssue((*path, name), f"missing; expected {expected}")
 
 
 def _form(value: Any, schema: Any) -> int | None:
@@ -133,8 +150,8 @@ def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:
 def _found(path: JsonPath, value: Any) -> str:
     """Format a value for an error message, or only describe it if it may be secret."""
     # A check's URL may hold a token, also if it is malformed or in the wrong setting.
-    url = "check" in path and isinstance(value, str) and any(char in value for char in "/?@")
-    if path[:1] != ("key",) and not url:
+    may_be_url = "check" in path and isinstance(value, str) and any(char in value for char in "/?@")
+    if path[:1] != ("key",) and not may_be_url:
         return shown(value)
     if isinstance(value, str):
         return "this string" if value else '""'

@@ -45,7 +45,7 @@ def locate(
         with suppress(UnidentifiedHost):
             me = identify(servers_of(value))
     settings = {name: value[name] for name in ("state_dir", "control") if name in value}
-    if not all(_is_path(one) for one in (me, *settings.values())):
+    if not all(_is_path(text) for text in (me, *settings.values())):
         return None
     user = os.geteuid() if user is None else user
     base = Path(os.path.abspath(path)).parent

@@ -1,4 +1,8 @@
-"""The typed, immutable configuration, with defaults applied. All times are in seconds."""
+"""The typed, immutable configuration, with defaults applied. All times are in seconds.
+
+`flip.config.build` creates these values, and all other packages read them. A `Config` has servers
+and systems; a system has data points, which are the units of failover.
+"""
 
 from __future__ import annotations
 
@@ -429,7 +433,9 @@ class System:
 
     def fall_after(self, interface: str) -> float:
         """Return the longest time for which a link check lets an interface be down."""
-        return max((one.fall_after for one in self.checks if one.target == interface), default=0.0)
+        return max(
+            (check.fall_after for check in self.checks if check.target == interface), default=0.0
+        )
 
     def place_of(self, check: Check) -> tuple[str | int, ...]:
         """Return the path of one of `probed` in the configuration file."""
@@ -503,7 +509,7 @@ class Config:
     def fenced_leases(self) -> dict[str, float]:
         """The lease of each of this node's systems that has a `fence`."""
         systems = (self.systems[name] for name in self.me.systems)
-        return {one.name: one.lease for one in systems if one.fence is not None}
+        return {system.name: system.lease for system in systems if system.fence is not None}
 
     @property
     def current(self) -> Config:
@@ -536,13 +542,13 @@ class Config:
 
     def config_on(self, server: str, system: str, datum: str) -> dict[str, Any]:
         """Return the hook parameters of a data point on any server that lists its system."""
-        found = self.systems[system]
-        own = found.special[datum].own_config if datum in found.special else {}
-        return {**found.common_config, **self.servers[server].overrides(system), **own}
+        settings = self.systems[system]
+        point_config = settings.special[datum].own_config if datum in settings.special else {}
+        return {**settings.common_config, **self.servers[server].overrides(system), **point_config}
 
     @cached_property
     def _servers_of(self) -> dict[str, tuple[str, ...]]:
-        return {name: one.placement_order(self.servers) for name, one in self.systems.items()}
+        return {name: system.placement_order(self.servers) for name, system in self.systems.items()}
 
 
 class ConfigSource(Protocol):

@@ -120,42 +120,54 @@ class Addition(NamedTuple):
 
 def additions(file: Section) -> list[Addition]:
     """Return what older nodes do not support in a valid file; each kind once per system."""
-    found: dict[object, Addition] = {}
+    by_key: dict[object, Addition] = {}
     parts = PartialDocument(file)
     for generation, release in RELEASES.items():
-        for one in _unsupported(parts, release):
-            found.setdefault(one.key, one._replace(since=Generation(generation + 1)))
-    return [*found.values()]
+        for addition in _unsupported(parts, release):
+            by_key.setdefault(addition.key, addition._replace(since=Generation(generation + 1)))
+    return [*by_key.values()]
 
 
 def introduced(before: Section, after: Section) -> list[Addition]:
     """Return the `additions` of a valid file that the previous one does not have."""
-    known = {one.key for one in additions(before)}
-    return [one for one in additions(after) if one.key not in known]
+    former_keys = {addition.key for addition in additions(before)}
+    return [addition for addition in additions(after) if addition.key not in former_keys]
 
 
 def _unsupported(parts: PartialDocument, release: AcceptedSettings) -> Iterator[Addition]:
     """Yield what a release does not support."""
     for id, server in parts.servers.items():
         yield from _unknown(("servers", id), server, release.server)
-    for name, system in parts.systems.items():
-        path: JsonPath = ("cluster", "system", name)
-        yield from _unknown(path, system, release.system)
-        if Form.ARGUMENT_LISTS not in release.forms:
-            yield from _argument_lists(path, system, PROGRAMS)
-        yield from _checks((*path, "check"), system.get("check", {}), release)
-        for at, written in enumerate(system["data"]):
-            if isinstance(written, dict):
-                yield from _unknown((*path, "data", at), written, POINT)
-        for at, entry in enumerate(system.get("keepalived_notify", ())):
-            yield from _unknown((*path, "keepalived_notify", at), entry, release.notify_entry)
-        if isinstance(system.get("verify"), dict):
-            yield from _verify_check((*path, "verify"), system["verify"], release)
-        if "provider" in system and Form.HOOKS_BESIDE_PROVIDER not in release.forms:
-            beside = (one for one in ("alive", "down", "verify") if one in system)
-            yield from (Addition((*path, one), "this setting beside a provider") for one in beside)
-        if "provider" in system:
-            yield from _addresses(parts, name, release)
+    for name in parts.systems:
+        yield from _unsupported_in_system(parts, name, release)
+
+
+def _unsupported_in_system(
+    parts: PartialDocument, name: str, release: AcceptedSettings
+) -> Iterator[Addition]:
+    system = parts.systems[name]
+    path: JsonPath = ("cluster", "system", name)
+    yield from _unknown(path, system, release.system)
+    if Form.ARGUMENT_LISTS not in release.forms:
+        yield from _argument_lists(path, system, PROGRAMS)
+    yield from _checks((*path, "check"), system.get("check", {}), release)
+    for at, written in enumerate(system["data"]):
+        if isinstance(written, dict):
+            yield from _unknown((*path, "data", at), written, POINT)
+    for at, entry in enumerate(system.get("keepalived_notify", ())):
+        yield from _unknown((*path, "keepalived_notify", at), entry, release.notify_entry)
+    if isinstance(system.get("verify"), dict):
+        yield from _verify_check((*path, "verify"), system["verify"], release)
+    if "provider" in system:
+        if Form.HOOKS_BESIDE_PROVIDER not in release.forms:
+            yield from _hooks_beside_provider(path, system)
+        yield from _addresses(parts, name, release)
+
+
+def _hooks_beside_provider(path: JsonPath, system: Section) -> Iterator[Addition]:
+    for hook in ("alive", "down", "verify"):
+        if hook in system:
+            yield Addition((*path, hook), "this setting beside a provider")
 
 
 def _verify_check(path: JsonPath, given: Section, release: AcceptedSettings) -> Iterator[Addition]:
@@ -173,25 +185,27 @@ def _checks(
         if Form.ARGUMENT_LISTS not in release.forms:
             yield from _argument_lists(path, given, ("run",))
     elif Form.CHECK_LISTS in release.forms:
-        for at, one in enumerate(given):
-            yield from _checks((*path, at), one, release)
+        for at, check in enumerate(given):
+            yield from _checks((*path, at), check, release)
     else:
         yield Addition(path, "a list of checks")
 
 
 def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> Iterator[Addition]:
+    """Yield what a release does not support in the address provider's settings of a system."""
     path: JsonPath = ("cluster", "system", name)
     system = parts.systems[name]
     config = per_server.merged(parts, name)
     yield from _unknown_parameters(config, release)
     if Form.PER_SERVER_CONFIG in release.forms:
-        for id in (id for id, one in parts.servers.items() if name in listed(one)):
-            yield from _unknown_parameters(per_server.merged(parts, name, id), release)
+        for id, server in parts.servers.items():
+            if name in listed(server):
+                yield from _unknown_parameters(per_server.merged(parts, name, id), release)
     yield from _own_parameters(path, system, release)
     if Form.OMITTED_INTERFACE not in release.forms:
         for written in system["data"]:
-            own = written.get("config", {}) if isinstance(written, dict) else {}
-            if "interface" not in own and "interface" not in config.values:
+            point_config = written.get("config", {}) if isinstance(written, dict) else {}
+            if "interface" not in point_config and "interface" not in config.values:
                 yield Addition((*path, "config", "interface"), "omitting this setting")
     if Form.ROUTE_EXTENSIONS not in release.forms:
         for setting, at, words in routes.extensions(system, config.values):
@@ -212,10 +226,11 @@ def _unknown_parameters(
 def _own_parameters(
     path: JsonPath, system: Section, release: AcceptedSettings
 ) -> Iterator[Addition]:
+    """Yield what a release does not support in the `config` of a system's data points."""
     for at, written in enumerate(system["data"]):
-        own = written.get("config", {}) if isinstance(written, dict) else {}
-        yield from _unknown((*path, "data", at, "config"), own, release.addresses)
-        if own.get("label") is False and Form.NO_LABEL not in release.forms:
+        point_config = written.get("config", {}) if isinstance(written, dict) else {}
+        yield from _unknown((*path, "data", at, "config"), point_config, release.addresses)
+        if point_config.get("label") is False and Form.NO_LABEL not in release.forms:
             yield Addition((*path, "data", at, "config", "label"), "the value false")
 
 

@@ -1,4 +1,9 @@
-"""Three-way merge of configurations, per setting, server and data point."""
+"""Three-way merge of configurations, per setting, server and data point.
+
+`base` is the configuration on which a file was based, `ours` is the edited file, and `theirs` is
+what the cluster has committed since. A value that only one side has changed takes that change. If
+both have changed it differently, `ours` wins and a conflict is recorded.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +70,7 @@ def _merge(
         return theirs
     if _same(theirs, base):
         return ours
-    if is_name_list(path) and all(isinstance(one, list) for one in (base, ours, theirs)):
+    if is_name_list(path) and all(isinstance(version, list) for version in (base, ours, theirs)):
         return _merge_lists(path, by_name(base), by_name(ours), by_name(theirs), conflicts)
     if isinstance(ours, dict) and isinstance(theirs, dict):
         return _merge_objects(path, base if isinstance(base, dict) else {}, ours, theirs, conflicts)
@@ -90,26 +95,35 @@ def _merge_lists(
 ) -> list[Any]:
     """Merge by name. The committed order is kept unless the file has changed it."""
     items = _merge_objects(path, base, ours, theirs, conflicts)
-    order = [name for name in theirs if name in items]
-    common = [name for name in ours if name in base and name in theirs]
-    in_common = {*common}
-    if common != [name for name in base if name in in_common]:
-        reordered = iter(common)
-        order = [next(reordered) if name in in_common else name for name in order]
+    order = _reordered([name for name in theirs if name in items], base, ours, theirs)
     # Each new item follows the item that precedes it in the file; None is the start of the list.
     following: dict[str | None, list[str]] = {}
     previous = None
-    for name in filter(items.__contains__, ours):
+    for name in ours:
+        if name not in items:
+            continue
         if name in theirs:
             previous = name
         else:
             following.setdefault(previous, []).append(name)
-    rest = chain.from_iterable((name, *following.get(name, ())) for name in order)
-    return [items[name] for name in chain(following.get(None, ()), rest)]
+    names = list(following.get(None, ()))
+    for name in order:
+        names += (name, *following.get(name, ()))
+    return [items[name] for name in names]
 
 
-def _same(one: Any, other: Any) -> bool:
-    return one is other or identical(one, other)
+def _reordered(order: list[str], base: Values, ours: Values, theirs: Values) -> list[str]:
+    """Apply the file's order to the names that all three versions have, if it has changed."""
+    common = [name for name in ours if name in base and name in theirs]
+    in_common = set(common)
+    if common == [name for name in base if name in in_common]:
+        return order
+    in_file_order = iter(common)
+    return [next(in_file_order) if name in in_common else name for name in order]
+
+
+def _same(first: Any, second: Any) -> bool:
+    return first is second or identical(first, second)
 
 
 def _shown(path: JsonPath, value: Any) -> str:

@@ -57,8 +57,8 @@ def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """
     old = exclusive_slots(before.systems)
     new = exclusive_slots(after.systems)
-    left = {one.resource for one in old - new}
-    moved = sorted({(one.system, one.datum) for one in new - old if one.resource in left})
+    vacated = {slot.resource for slot in old - new}
+    moved = sorted({(slot.system, slot.datum) for slot in new - old if slot.resource in vacated})
     for system, datum in moved[:LISTED]:
         message = (
             f"{datum} would have two leases while the nodes reload one by one: remove it on all"
@@ -79,7 +79,8 @@ def counts_otherwise(before: Config, after: Config) -> bool:
 
     Such a change is safe only once the previous change is active on every node.
     """
-    old, new = ((one.quorum, one.servers.keys(), _voters(one)) for one in (before, after))
+    old = before.quorum, before.servers.keys(), _voters(before)
+    new = after.quorum, after.servers.keys(), _voters(after)
     return old != new
 
 
@@ -89,26 +90,26 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
     :param leaving: the servers whose own settings are left out.
     """
     skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
-    found = _settings((), before, after, skipped)
-    found += _name_changes("servers", before.servers, after.servers)
+    lines = _settings((), before, after, skipped)
+    lines += _name_changes("servers", before.servers, after.servers)
     for id, server in before.servers.items():
         if id in after.servers and id not in leaving:
-            found += _settings(("servers", id), server, after.servers[id], {"id"})
-    found += _name_changes("cluster.system", before.systems, after.systems)
+            lines += _settings(("servers", id), server, after.servers[id], {"id"})
+    lines += _name_changes("cluster.system", before.systems, after.systems)
     for name in sorted(before.systems.keys() & after.systems.keys()):
         path = ("cluster", "system", name)
         old = before.systems[name]
         new = after.systems[name]
-        found += _name_changes(
+        lines += _name_changes(
             place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
         )
         hooks = {"alive", "down"} if old.units or new.units else set()  # `units` stands for them
-        found += _settings(path, old, new, {"name", "data", "config", "special", *hooks})
+        lines += _settings(path, old, new, {"name", "data", "config", "special", *hooks})
         if _options(old) != _options(new):
-            found.append(f"{place((*path, 'data'))}: changed")
+            lines.append(f"{place((*path, 'data'))}: changed")
         if set(old.data) == set(new.data) and old.data != new.data:
-            found.append(f"{place((*path, 'data'))}: reordered")
-    return found
+            lines.append(f"{place((*path, 'data'))}: reordered")
+    return lines
 
 
 def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]:
@@ -116,7 +117,7 @@ def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]
     if not path:
         before = canonical(before)
         after = canonical(after)
-    found = []
+    lines = []
     for name in sorted({**before, **after}):
         old = before.get(name)
         new = after.get(name)
@@ -124,18 +125,21 @@ def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]
         if identical(old, new):
             continue
         if isinstance(old, dict) and isinstance(new, dict):
-            found += differences(old, new, here)
+            lines += differences(old, new, here)
         elif is_name_list(here) and old is not None and new is not None:
-            found += _name_changes(place(here), by_name(old), by_name(new)) or [
-                f"{place(here)}: changed"
-            ]
+            name_changes = _name_changes(place(here), by_name(old), by_name(new))
+            lines += name_changes or [f"{place(here)}: changed"]
+        elif old is None:
+            lines.append(f"{place(here)}: added")
+        elif new is None:
+            lines.append(f"{place(here)}: removed")
         else:
-            change = "added" if old is None else "removed" if new is None else "changed"
-            found.append(f"{place(here)}: {change}")
-    return found
+            lines.append(f"{place(here)}: changed")
+    return lines
 
 
 def _keys(before: Config, after: Config) -> Iterator[ValidationIssue]:
+    """Yield an error unless each configuration can decrypt what the other encrypts."""
     if before.keys[0] in after.keys and after.keys[0] in before.keys:
         return
     message = (
@@ -151,22 +155,24 @@ def _intersect(quorums: tuple[int, int], before: Iterable[str], after: Iterable[
 
 
 def _split_message(
-    quorums: tuple[int, int], before: Collection[str], after: Collection[str], what: str
+    quorums: tuple[int, int], before: Collection[str], after: Collection[str], noun: str
 ) -> str:
     former, new = quorums
     changed = len(set(before) ^ set(after))
-    remedy = f"add or remove one {what} at a time, and apply each step on all nodes"
-    if what == "server" and changed < 2:
+    remedy = f"add or remove one {noun} at a time, and apply each step on all nodes"
+    if noun == "server" and changed < 2:
         remedy = f"set quorum to at least {len(after) // 2 + 1}, or omit it to use a majority"
     return (
-        f"{former} of the old {what}s and {new} of the new {what}s could form separate quorums"
+        f"{former} of the old {noun}s and {new} of the new {noun}s could form separate quorums"
         f" (split brain); {remedy}"
     )
 
 
 def _options(system: System) -> dict[str, object]:
     """Return what the data points specify themselves, which is the same on every server."""
-    return {id: (one.members, one.prefer, one.own_config) for id, one in system.special.items()}
+    return {
+        id: (point.members, point.prefer, point.own_config) for id, point in system.special.items()
+    }
 
 
 def _voters(config: Config) -> dict[str, tuple[str, ...]]:
@@ -174,25 +180,25 @@ def _voters(config: Config) -> dict[str, tuple[str, ...]]:
 
 
 def _name_changes(
-    what: str, before: Mapping[str, object], after: Mapping[str, object]
+    setting: str, before: Mapping[str, object], after: Mapping[str, object]
 ) -> list[str]:
     """Describe the names that were added and removed."""
     added = [name for name in after if name not in before]
     removed = [name for name in before if name not in after]
-    found = []
+    lines = []
     if added:
-        found.append(f"{what}: {few(added, LISTED)} added")
+        lines.append(f"{setting}: {few(added, LISTED)} added")
     if removed:
-        found.append(f"{what}: {few(removed, LISTED)} removed")
-    return found
+        lines.append(f"{setting}: {few(removed, LISTED)} removed")
+    return lines
 
 
 def _settings(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
     """Describe the fields that differ between two dataclasses, except those that are skipped."""
     names = (
-        NAMES.get(one.name, one.name)
-        for one in fields(before)
-        if one.name not in skipped | DERIVED
-        and getattr(before, one.name) != getattr(after, one.name)
+        NAMES.get(field.name, field.name)
+        for field in fields(before)
+        if field.name not in skipped | DERIVED
+        and getattr(before, field.name) != getattr(after, field.name)
     )
     return [f"{place((*path, name))}: changed" for name in dict.fromkeys(names)]

@@ -2,6 +2,9 @@
 
 A setting names servers wherever its declaration uses the schema `ID`: as a value, as the items of a
 list, or as the keys of an object. There is no list of such settings to maintain.
+
+The schema is compiled once into `Restrict` functions. Each takes a JSON value and the remaining
+servers, and returns the value without the other servers, or `_UNSET` or `_OUT_OF_SCOPE`.
 """
 
 from __future__ import annotations
@@ -35,9 +38,9 @@ def restricted(file: Mapping[str, Any], servers: Container[str]) -> dict[str, An
 def _for_file() -> Restrict:
     top = schema()
     del top["properties"]["id"], top["properties"]["servers"]["propertyNames"]
-    found = _compile(top)
-    assert found is not None
-    return found
+    restrict = _compile(top)
+    assert restrict is not None
+    return restrict
 
 
 def _compile(form: Schema | bool) -> Restrict | None:
@@ -57,27 +60,32 @@ def _compile(form: Schema | bool) -> Restrict | None:
 
 
 def _steps(form: Schema) -> Iterator[Restrict]:
+    """Yield a function for each part of a schema that can name servers."""
     yield from filter(None, map(_compile, form.get("anyOf", ())))
-    if item := _compile(form.get("items", True)):
-        yield lambda value, servers: _list(form, item, value, servers)
-    named = {name: _compile(one) for name, one in form.get("properties", {}).items()}
-    other = _compile(form.get("additionalProperties", True))
-    if other or any(named.values()) or form.get("propertyNames") is ID:
-        yield lambda value, servers: _object(form, named, other, value, servers)
+    if for_item := _compile(form.get("items", True)):
+        yield lambda value, servers: _list(form, for_item, value, servers)
+    by_property = {name: _compile(inner) for name, inner in form.get("properties", {}).items()}
+    for_others = _compile(form.get("additionalProperties", True))
+    if for_others or any(by_property.values()) or form.get("propertyNames") is ID:
+        yield lambda value, servers: _object(form, by_property, for_others, value, servers)
 
 
-def _list(form: Schema, item: Restrict, value: Any, servers: Container[str]) -> Any:
+def _list(form: Schema, for_item: Restrict, value: Any, servers: Container[str]) -> Any:
     if not isinstance(value, list) or not value:
         return value
-    if kept := [one for written in value if (one := item(written, servers)) is not _UNSET]:
+    remainders = (for_item(written, servers) for written in value)
+    kept = [remainder for remainder in remainders if remainder is not _UNSET]
+    if kept:
         return kept
-    return _OUT_OF_SCOPE if form is SCOPE else value if form is VOTERS else _UNSET
+    if form is SCOPE:
+        return _OUT_OF_SCOPE
+    return value if form is VOTERS else _UNSET
 
 
 def _object(
     form: Schema,
-    named: Mapping[str, Restrict | None],
-    other: Restrict | None,
+    by_property: Mapping[str, Restrict | None],
+    for_others: Restrict | None,
     value: Any,
     servers: Container[str],
 ) -> Any:
@@ -87,10 +95,10 @@ def _object(
     for name, written in value.items():
         if name not in servers and form.get("propertyNames") is ID:
             continue
-        restrict = named.get(name, other)
-        one = written if restrict is None else restrict(written, servers)
-        if one is _OUT_OF_SCOPE:
+        restrict = by_property.get(name, for_others)
+        remainder = written if restrict is None else restrict(written, servers)
+        if remainder is _OUT_OF_SCOPE:
             return _UNSET
-        if one is not _UNSET:
-            kept[name] = one
+        if remainder is not _UNSET:
+            kept[name] = remainder
     return kept

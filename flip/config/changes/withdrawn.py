@@ -42,9 +42,11 @@ def restored(
 
     :param withdrawn: by digest, the revision that gave up a value.
     """
-    for path, edited, now, digests in _replacements((), canonical(wanted), canonical(committed)):
-        if all(one in withdrawn for one in digests):
-            yield MergeConflict(path, edited, now, max(withdrawn[one] for one in digests))
+    for path, edited, current, digests in _replacements(
+        (), canonical(wanted), canonical(committed)
+    ):
+        if all(digest in withdrawn for digest in digests):
+            yield MergeConflict(path, edited, current, max(withdrawn[digest] for digest in digests))
 
 
 def _replacements(path: JsonPath, old: Any, new: Any) -> Iterator[Replacement]:
@@ -53,14 +55,20 @@ def _replacements(path: JsonPath, old: Any, new: Any) -> Iterator[Replacement]:
     if is_name_list(path) and isinstance(old, list) and isinstance(new, list):
         old = by_name(old)
         new = by_name(new)
-        orders = [name for name in old if name in new], [name for name in new if name in old]
-        if orders[0] != orders[1]:
-            yield Replacement(path, *orders, (_digest(path, orders[0]),))
+        yield from _reordering(path, old, new)
     if isinstance(old, dict) and isinstance(new, dict):
         for name in old | new:
             yield from _replacements((*path, name), old.get(name, ABSENT), new.get(name, ABSENT))
     else:
         yield Replacement(path, old, new, tuple(_digests(path, old)))
+
+
+def _reordering(path: JsonPath, old: Values, new: Values) -> Iterator[Replacement]:
+    """Yield a replacement if the names that two lists share are in a different order."""
+    old_order = [name for name in old if name in new]
+    new_order = [name for name in new if name in old]
+    if old_order != new_order:
+        yield Replacement(path, old_order, new_order, (_digest(path, old_order),))
 
 
 def _digests(path: JsonPath, value: Any) -> Iterator[str]:

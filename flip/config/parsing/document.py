@@ -81,13 +81,13 @@ def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
         # Most files are strict JSON, so try that before paying for comment removal.
         value, repeated = _parse(text)
     except json.JSONDecodeError:
-        without = plain(text)
+        strict_json = plain(text)
         try:
-            value, repeated = _parse(without)
+            value, repeated = _parse(strict_json)
         except json.JSONDecodeError as error:
             from flip.config.parsing.syntax import problem  # imported only when there is an error
 
-            raise UnparsableDocument(problem(text, without, error)) from None
+            raise UnparsableDocument(problem(text, strict_json, error)) from None
     return value, tuple(_inner_faults(value, repeated))
 
 
@@ -128,6 +128,7 @@ class _Constant(float):
 
 
 def _refuse_constant(name: str) -> float:
+    """Parse NaN or Infinity into a marked value, which `_inner_faults` reports."""
     return _Constant(name.replace("Infinity", "inf"))
 
 
@@ -150,12 +151,10 @@ def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[Validat
             inside = (*path, key)
             if isinstance(key, str) and not is_text(key):
                 yield ValidationIssue(inside, f"the name {HALF}")
-            elif isinstance(inner, str):
-                if not is_text(inner):
-                    yield ValidationIssue(inside, HALF)
-            elif isinstance(inner, float):
-                if not math.isfinite(inner):
-                    yield ValidationIssue(inside, _not_finite(inner))
+            elif isinstance(inner, str) and not is_text(inner):
+                yield ValidationIssue(inside, HALF)
+            elif isinstance(inner, float) and not math.isfinite(inner):
+                yield ValidationIssue(inside, _not_finite(inner))
             elif isinstance(inner, dict | list):
                 waiting.append((inside, inner))
 

@@ -21,6 +21,7 @@ _REMEDY = "save it as UTF-8"
 
 # Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input. A group is
 # repeated as `(?>(...)*)` instead of `(...)*+`, which matches incorrectly before Python 3.11.5.
+# `TEXT` matches a JSON string literal, even one without its closing quote.
 TEXT = r'"(?>(?:[^"\\\n]++|\\.)*)"?+'
 
 
@@ -34,9 +35,9 @@ def decode(content: bytes, errors: str = "strict") -> str:
     :param errors: what to do with invalid bytes, as in `bytes.decode`.
     :raises UndecodableFile: `content` is not text in one of these encodings.
     """
-    for start, what in _OTHER_FORMATS:
-        if content.startswith(start):
-            raise UndecodableFile(what)
+    for magic, message in _OTHER_FORMATS:
+        if content.startswith(magic):
+            raise UndecodableFile(message)
     if content and not content.strip(b"\0"):
         raise UndecodableFile(
             "contains only NUL bytes, probably after a crash or a full disk; restore the file"

@@ -1,4 +1,9 @@
-"""Diagnosis of JSON syntax errors: the position, an excerpt and the likely cause."""
+"""Diagnosis of JSON syntax errors: the position, an excerpt and the likely cause.
+
+`problem` is called after the JSON parser has failed. Each function in `RULES` looks at the
+`Position` of the error, and yields a cause if it recognizes the mistake. Excerpts never show
+secrets.
+"""
 
 from __future__ import annotations
 
@@ -89,9 +94,11 @@ def problem(text: str, plain: str, error: JSONDecodeError) -> Problem:
     line = text.count("\n", 0, position) + 1
     column = position - text.rfind("\n", 0, position)
     cause = _language(plain, position) or _cause(Position(plain, position, message))
+    if cause:
+        message += f" ({cause})"
     return Problem(
         f"line {line}, column {column}",
-        f"{message}{f' ({cause})' if cause else ''}\n{_excerpt(text, position)}",
+        f"{message}\n{_excerpt(text, position)}",
     )
 
 
@@ -121,6 +128,7 @@ def _quote_within(place: Position) -> Iterator[str]:
 
 
 def _end(place: Position) -> Iterator[str]:
+    """Detect a file or a string that ends too early."""
     if not place.rest.strip():
         yield f"the file ends here, and {place.open or 'a bracket'} is not closed"
     elif place.message.startswith("unterminated"):
@@ -128,6 +136,7 @@ def _end(place: Position) -> Iterator[str]:
 
 
 def _within_text(place: Position) -> Iterator[str]:
+    """Detect a character that must be escaped in a string."""
     if place.char == "\n":
         yield "a string cannot span lines; is the closing quote missing?"
     elif place.message.startswith("invalid \\"):
@@ -176,6 +185,7 @@ def _left_over(place: Position) -> Iterator[str]:
 
 
 def _other_notation(place: Position) -> Iterator[str]:
+    """Detect comments, quotes and separators of other languages."""
     if place.rest.startswith("/*"):
         yield "this comment is not terminated; */ is missing"
     elif place.rest.startswith(("--", "<!--", "!")) or (place.char == ";" and place.begins_line):
@@ -198,6 +208,7 @@ def _comma(place: Position) -> Iterator[str]:
 
 
 def _number(place: Position) -> Iterator[str]:
+    """Detect a number in a notation that JSON does not allow."""
     if not re.match(r"[+-]?\.?\d", place.word) or _NUMBER.fullmatch(place.word):
         return
     try:
@@ -209,6 +220,7 @@ def _number(place: Position) -> Iterator[str]:
 
 
 def _word(place: Position) -> Iterator[str]:
+    """Detect a word without quotes."""
     if place.word in ("true", "false", "null") or not re.match(r"[^\W\d]|[-/.]", place.word):
         return
     if place.touching == '"' and place.last:
@@ -222,6 +234,7 @@ def _word(place: Position) -> Iterator[str]:
 
 
 def _between(place: Position) -> Iterator[str]:
+    """Detect a missing or misplaced bracket or separator."""
     if place.message.startswith("extra data"):
         if place.char == ":":
             yield "enclose the whole configuration in { and }"
@@ -290,6 +303,7 @@ def _excerpt(text: str, position: int) -> str:
 
 
 def _mask(match: re.Match[str]) -> str:
+    """Replace group 1 with asterisks, keeping its length, whitespace and JSON punctuation."""
     start = match.start(1) - match.start()
     end = match.end(1) - match.start()
     whole = match.group()

@@ -1,6 +1,9 @@
 """Validation and parsing of `"provider": "address"`, with which flip manages VIPs itself.
 
 The provider's settings are in the system's `config`, which otherwise holds hook parameters.
+
+`faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
+whose input is in `parts.lost`, so that one mistake is reported only once.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from itertools import accumulate
 from typing import Any
 
 from flip.config.declarations import HOOK, ONE_OWNER, TYPES, Setting, value_of
-from flip.config.hosts import host, never_of_one
+from flip.config.hosts import HostAddress, host, never_of_one
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, shown, suggestion
 from flip.config.sections import per_server, routes
 from flip.config.sections.address_settings import (
@@ -49,7 +52,9 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
     if system.get("provider") != "address":
         return None
     announce = config.get("announce", {})
-    count, interval, repeat = (value_of(ANNOUNCE, announce, one.name) for one in ANNOUNCE)
+    count = value_of(ANNOUNCE, announce, "count")
+    interval = value_of(ANNOUNCE, announce, "interval")
+    repeat = value_of(ANNOUNCE, announce, "repeat")
     pauses = (interval / 1000 * PAUSES**power for power in range(int(count) - 1))
     return Addressing(
         kernel_lease=int(config.get("kernel_lease", 0)) // WHOLE_SECOND,
@@ -73,17 +78,24 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             continue
         if "provider" in system:
             yield from _faults(parts, name, path)
-        if "units" in system or (*path, "units") in parts.lost:
-            continue
-        if "provider" in system and not has_service(system):
-            continue
-        for event in ("alive", "down"):
-            if event not in system and (*path, event) not in parts.lost:
-                otherwise = '"units", or "provider": "address"'
-                if "provider" in system:
-                    otherwise = "neither hook: beside the provider, they start and stop a service"
-                message = f"missing; expected {HOOK['description']}, or {otherwise}"
-                yield ValidationIssue((*path, event), message)
+        yield from _missing_hooks(parts, system, path)
+
+
+def _missing_hooks(
+    parts: PartialDocument, system: Section, path: JsonPath
+) -> Iterator[ValidationIssue]:
+    """Require `alive` and `down`, unless the system has units, or a provider and neither hook."""
+    if "units" in system or (*path, "units") in parts.lost:
+        return
+    if "provider" in system and not has_service(system):
+        return
+    for event in ("alive", "down"):
+        if event not in system and (*path, event) not in parts.lost:
+            otherwise = '"units", or "provider": "address"'
+            if "provider" in system:
+                otherwise = "neither hook: beside the provider, they start and stop a service"
+            message = f"missing; expected {HOOK['description']}, or {otherwise}"
+            yield ValidationIssue((*path, event), message)
 
 
 def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
@@ -107,10 +119,11 @@ def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
+    """Yield the errors of a system with the provider, under each server's overrides."""
     system = parts.systems[name]
-    service = has_service(system) and system.get("alive") != "ip_up"
+    allows_hooks = has_service(system) and system.get("alive") != "ip_up"
     for setting in NEEDLESS:
-        if setting in system and not service:
+        if setting in system and not allows_hooks:
             message = 'not allowed with "provider", which replaces the hooks; remove it'
             yield ValidationIssue((*path, setting), message)
     yield from _unknown_settings(system.get("config", {}), (*path, "config"), CONFIG)
@@ -119,9 +132,9 @@ def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[Valid
         for fault in _config(system, config, places, path):
             if fault not in reported:
                 reported.add(fault)
-                named = id is None or fault.path[0] == "servers"
+                needs_no_prefix = id is None or fault.path[0] == "servers"
                 message = f"with the overrides of server {shown(id)}: {fault.message}"
-                yield fault if named else ValidationIssue(fault.path, message)
+                yield fault if needs_no_prefix else ValidationIssue(fault.path, message)
 
 
 def _config(
@@ -161,6 +174,7 @@ def _invalid_values(
 
 
 def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+    """Yield the errors in `kernel_lease`, `shared_lease` and `wait_for_lease`."""
     lease = config.get("kernel_lease", False)
     where = (*path, "config", "kernel_lease")
     if lease and system.get("exclusive"):
@@ -185,28 +199,34 @@ def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[Validat
 def _data(
     system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
 ) -> Iterator[ValidationIssue]:
-    first: dict[bytes, JsonPath] = {}
-    own = {setting.name for setting in OWN}
+    """Yield the errors in the data points: in their own `config`, and in their VIPs."""
+    first_paths: dict[bytes, JsonPath] = {}
+    overridable = {setting.name for setting in OWN}
     for at, written in written_points(system):
-        if isinstance(written, str) and at:
+        if isinstance(written, str) and at > 0:
             # Errors in the shared config are reported only once.
-            yield from _member(written, config, (*path, "data", at), first)
+            yield from _member(written, config, (*path, "data", at), first_paths)
             continue
-        special = written.get("config", {}) if isinstance(written, Mapping) else {}
+        point_config = written.get("config", {}) if isinstance(written, Mapping) else {}
         here = (*path, "data", at, "config")
-        for key in special:
-            if key in {setting.name for setting in SHARED}:
-                message = "a data point can override only interface, prefix, label and virtual_mac"
-                yield ValidationIssue((*here, key), f"{message}; set this in the system's config")
-        yield from _unknown_settings(special, here, CONFIG)
-        overrides = {key: special[key] for key in special if key in own}
-        wrong = [*_invalid_values(overrides, _under(here, own))]
-        yield from wrong
-        complete = {**config, **special}
-        if not wrong and (at == 0 or special.keys() & {"label", "interface", "virtual_mac"}):
-            yield from _label(complete, here if special else (*path, "config"))
+        yield from _misplaced_in_point(point_config, here)
+        overrides = {key: point_config[key] for key in point_config if key in overridable}
+        issues = [*_invalid_values(overrides, _under(here, overridable))]
+        yield from issues
+        merged = {**config, **point_config}
+        if not issues and (at == 0 or point_config.keys() & {"label", "interface", "virtual_mac"}):
+            yield from _label(merged, here if point_config else (*path, "config"))
         for where, member in members_at(written):
-            yield from _member(member, complete, (*path, "data", at, *where), first)
+            yield from _member(member, merged, (*path, "data", at, *where), first_paths)
+
+
+def _misplaced_in_point(point_config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+    """Yield an error for each name that a data point's `config` cannot have."""
+    for key in point_config:
+        if key in {setting.name for setting in SHARED}:
+            message = "a data point can override only interface, prefix, label and virtual_mac"
+            yield ValidationIssue((*path, key), f"{message}; set this in the system's config")
+    yield from _unknown_settings(point_config, path, CONFIG)
 
 
 def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
@@ -230,38 +250,48 @@ def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
 
 
 def _member(
-    text: str, config: Section, path: JsonPath, first: dict[bytes, JsonPath]
+    text: str, config: Section, path: JsonPath, first_paths: dict[bytes, JsonPath]
 ) -> Iterator[ValidationIssue]:
-    found = host(text)
-    if found is None:
+    """Yield the errors in one VIP.
+
+    :param first_paths: where each address first occurred in the system; this one is added.
+    """
+    address = host(text)
+    if address is None:
         message = f"expected an IPv4 or IPv6 address for this provider, not {shown(text)}"
         if "%" in text and host(text.partition("%")[0]) is not None:
             message = f"{shown(text)} {ZONE}"
         yield ValidationIssue(path, message)
         return
-    if ":" in text and len(found.packed) == 4:
-        mapped = f'is an IPv4-mapped IPv6 address; write "{IPv4Address(found.packed)}"'
+    if ":" in text and len(address.packed) == 4:
+        mapped = f'is an IPv4-mapped IPv6 address; write "{IPv4Address(address.packed)}"'
         yield ValidationIssue(path, f"{shown(text)} {mapped}")
         return
-    if never_of_one(found.packed):
-        yield ValidationIssue(path, f"{shown(text)} {never_of_one(found.packed)}")
+    if never_of_one(address.packed):
+        yield ValidationIssue(path, f"{shown(text)} {never_of_one(address.packed)}")
         return
+    yield from _prefix_length(text, address, config, path)
+    before = first_paths.setdefault(address.packed, path)
+    if before is not path:
+        advice = "; use a separate system for each link" if address.is_link_local else ""
+        yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}{advice}")
+
+
+def _prefix_length(
+    text: str, address: HostAddress, config: Section, path: JsonPath
+) -> Iterator[ValidationIssue]:
     prefix = config.get("prefix")
-    longest = 8 * len(found.packed)
-    if found.prefix is None and isinstance(prefix, int) and prefix > longest:
+    longest = 8 * len(address.packed)
+    if address.prefix is None and isinstance(prefix, int) and prefix > longest:
         message = f"prefix length {prefix} is too long for an IPv{6 if ':' in text else 4} address"
         yield ValidationIssue(path, f'{message}; write "{text}/{longest}"')
-    length = found.prefix or prefix
+    length = address.prefix or prefix
     if config.get("shared_lease") and longest == 32 and isinstance(length, int) and length < 32:
         message = (
             f"{shown(text)} has a prefix length, which requires promote_secondaries on, but"
             " shared_lease requires it off; remove the prefix length or shared_lease"
         )
         yield ValidationIssue(path, message)
-    before = first.setdefault(found.packed, path)
-    if before is not path:
-        advice = "; use a separate system for each link" if found.is_link_local else ""
-        yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}{advice}")
 
 
 def label_fits(interface: str, label: str) -> bool:
@@ -310,11 +340,8 @@ def _own_mac(section: Section, path: JsonPath) -> tuple[str | None, JsonPath] | 
     if MAC_SETTING not in config:
         return None
     value = config[MAC_SETTING]
-    return value.lower() if value and conforms(value, VIRTUAL_MAC) else None, (
-        *path,
-        "config",
-        MAC_SETTING,
-    )
+    mac = value.lower() if value and conforms(value, VIRTUAL_MAC) else None
+    return mac, (*path, "config", MAC_SETTING)
 
 
 def _unusable_mac(mac: str) -> str | None:

@@ -173,7 +173,8 @@ SHARED = (
 CONFIG = (*OWN, *SHARED)
 # Peers and clients rely on these being the same on every node, so a server cannot override them.
 UNIFORM = ("kernel_lease", "wait_for_lease", "virtual_mac")
-NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")  # need a service, with a provider
+# Settings that a system with the provider can have only if it also has hooks or units.
+NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")
 SWEEP = 15e-9  # seconds that the kernel spends per remaining address when it removes one
 
 

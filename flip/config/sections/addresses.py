@@ -50,6 +50,7 @@ def _unreachable(address: Address) -> str | None:
 
 
 def _shared(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield an error for each server with the address and port of an earlier one."""
     first: dict[tuple[str, int], str] = {}
     for id, server in parts.servers.items():
         if "ip" not in server or "port" not in server:
@@ -63,6 +64,7 @@ def _shared(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def _families(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield an error for each server whose IP version differs from the first server's."""
     first: tuple[str, Address] | None = None
     for id, server in parts.servers.items():
         if "ip" not in server:

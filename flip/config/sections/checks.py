@@ -1,4 +1,8 @@
-"""Declarations, validation and parsing of the health check and failback settings."""
+"""Declarations, validation and parsing of the health check and failback settings.
+
+`faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
+whose input is in `parts.lost`, so that one mistake is reported only once.
+"""
 
 from __future__ import annotations
 
@@ -358,21 +362,33 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield from _list_faults(parts, (*path, "check"), given)
         elif given is not None and (*path, "check") not in parts.lost:
             yield from _faults(parts, (*path, "check"), given)
-        sections = given if isinstance(given, list) else [given or {}]
-        if any(section.get(setting) for section in sections for setting in PENALTIES):
-            room, before = room - penalty_size(name), room
-            if room < 0 <= before:
+        if _has_penalty(given):
+            room_before = room
+            room -= penalty_size(name)
+            if room < 0 <= room_before:  # only the first system that does not fit
                 message = "too many systems have penalties; shorten their names, or merge systems"
                 yield ValidationIssue((*path, "check"), message)
-        if isinstance(system.get("verify"), dict):
-            yield from _verify_faults(parts, (*path, "verify"), system)
-        elif "verify" in system and "provider" in system and not has_service(system):
-            message = 'not allowed with "provider", which verifies its own addresses; remove it'
-            yield ValidationIssue((*path, "verify"), message)
-        looks = not system.keys().isdisjoint(("verify", "provider", "units"))
-        if "check_interval" in system and not looks and (*path, "verify") not in parts.lost:
-            message = "has no effect without `verify`; set `verify` or remove this setting"
-            yield ValidationIssue((*path, "check_interval"), message)
+        yield from _verification_faults(parts, path, system)
+
+
+def _has_penalty(given: Section | list[Section] | None) -> bool:
+    sections = given if isinstance(given, list) else [given or {}]
+    return any(section.get(setting) for section in sections for setting in PENALTIES)
+
+
+def _verification_faults(
+    parts: PartialDocument, path: JsonPath, system: Section
+) -> Iterator[ValidationIssue]:
+    """Yield the errors in a system's `verify` and `check_interval`."""
+    if isinstance(system.get("verify"), dict):
+        yield from _verify_faults(parts, (*path, "verify"), system)
+    elif "verify" in system and "provider" in system and not has_service(system):
+        message = 'not allowed with "provider", which verifies its own addresses; remove it'
+        yield ValidationIssue((*path, "verify"), message)
+    is_verified = not system.keys().isdisjoint(("verify", "provider", "units"))
+    if "check_interval" in system and not is_verified and (*path, "verify") not in parts.lost:
+        message = "has no effect without `verify`; set `verify` or remove this setting"
+        yield ValidationIssue((*path, "check_interval"), message)
 
 
 def _verify_faults(
@@ -394,7 +410,7 @@ def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         path = ("cluster", "system", name, "check")
         given = system.get("check", {})
         checks = _placed(parts, path, given) if isinstance(given, list) else [(given, path)]
-        places = [(*here, "role") for one, here in checks if one.get("role")]
+        places = [(*here, "role") for section, here in checks if section.get("role")]
         if not places:
             continue
         if TYPES[system.get("type", "failover")] != "failover":
@@ -403,8 +419,9 @@ def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         for here in places[1:]:
             message = f"{place(places[0][:-1])} is already the role check; remove one"
             yield ValidationIssue(here, message)
-        room, before = room - len(name.encode(errors="replace")) - ROLE_SIZE, room
-        if room < 0 <= before:
+        room_before = room
+        room -= len(name.encode(errors="replace")) + ROLE_SIZE
+        if room < 0 <= room_before:  # only the first system that does not fit
             message = "too many systems have role checks; shorten their names, or merge systems"
             yield ValidationIssue(places[0], message)
 
@@ -434,6 +451,7 @@ def _list_faults(
 def _faults(
     parts: PartialDocument, path: JsonPath, given: Section, offered: Iterable[str] = KINDS
 ) -> Iterator[ValidationIssue]:
+    """Yield the errors in one check; `offered` are the check types that a message suggests."""
     kinds = [kind for kind in KINDS if kind in given]
     lost = any((*path, kind) in parts.lost for kind in KINDS)
     if len(kinds) != 1 and not lost:
@@ -455,24 +473,7 @@ def _faults(
 
 def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
     """Yield an error for each setting that would have no effect in this check."""
-    reasons: dict[str, str] = {}
-    if kind == "link":
-        reason = "not allowed in a link check, which follows kernel events"
-        reasons |= dict.fromkeys((*TIMING, "expect", "timeout_penalty"), reason)
-        reasons |= {one: f'{reason} and has "{one}_after" instead' for one in ("rise", "fall")}
-        if given.get("role"):
-            reasons["role"] = "not allowed in a link check, which cannot tell the primary"
-        if given.get("rise_on_start") and not given.get("rise_after"):
-            reasons["rise_on_start"] = 'has no effect in a link check without "rise_after"'
-    else:
-        reasons |= dict.fromkeys(DELAYS, "allowed only in a link check")
-        if given.get("role"):
-            reasons["penalty"] = 'not allowed with "role", because a standby never serves'
-            reasons["timeout_penalty"] = 'not allowed with "role", where a timeout moves nothing'
-        elif "penalty" in given:
-            reasons["timeout_penalty"] = 'not allowed with "penalty", which also covers timeouts'
-        if given.get("role") and given.get("rise_on_start"):
-            reasons["rise_on_start"] = 'not allowed with "role", because a role is never assumed'
+    reasons = _inapplicable_with_link(given) if kind == "link" else _inapplicable_with_probe(given)
     if kind != "run":
         reasons["user"] = "allowed only in a run check"
     if kind != "http":
@@ -483,6 +484,31 @@ def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[Validat
         reasons["ca_file"] = 'has no effect with "verify": false'
     for name in filter(reasons.__contains__, given):
         yield ValidationIssue((*path, name), f"{reasons[name]}; remove it")
+
+
+def _inapplicable_with_link(given: Section) -> dict[str, str]:
+    """Return why settings would have no effect in this link check, by setting."""
+    reason = "not allowed in a link check, which follows kernel events"
+    reasons = dict.fromkeys((*TIMING, "expect", "timeout_penalty"), reason)
+    reasons |= {name: f'{reason} and has "{name}_after" instead' for name in ("rise", "fall")}
+    if given.get("role"):
+        reasons["role"] = "not allowed in a link check, which cannot tell the primary"
+    if given.get("rise_on_start") and not given.get("rise_after"):
+        reasons["rise_on_start"] = 'has no effect in a link check without "rise_after"'
+    return reasons
+
+
+def _inapplicable_with_probe(given: Section) -> dict[str, str]:
+    """Return why settings would have no effect in this run, tcp or http check, by setting."""
+    reasons: dict[str, str] = dict.fromkeys(DELAYS, "allowed only in a link check")
+    if given.get("role"):
+        reasons["penalty"] = 'not allowed with "role", because a standby never serves'
+        reasons["timeout_penalty"] = 'not allowed with "role", where a timeout moves nothing'
+        if given.get("rise_on_start"):
+            reasons["rise_on_start"] = 'not allowed with "role", because a role is never assumed'
+    elif "penalty" in given:
+        reasons["timeout_penalty"] = 'not allowed with "penalty", which also covers timeouts'
+    return reasons
 
 
 def _answer(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:

@@ -1,6 +1,9 @@
 """Computed defaults and validation of the settings of exclusive systems.
 
 docs/reference/lease-timing.md gives the default and minimum length of a lease.
+
+`faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
+whose input is in `parts.lost`, so that one mistake is reported only once.
 """
 
 from __future__ import annotations
@@ -28,7 +31,8 @@ from flip.config.validation.partial import PartialDocument, Section
 MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smallest `max_packet`
 # A fenced lease has three equal parts: renewal, and two for the release and the watchdog device.
 FENCED_PARTS = 3
-FENCED_LEASE, SHORTEST_FENCED_LEASE = 12_000, 4000  # for device timeouts of 3 s and 1 s
+FENCED_LEASE = 12_000  # milliseconds; for a device timeout of 3 s
+SHORTEST_FENCED_LEASE = 4000  # milliseconds; for a device timeout of 1 s
 OWN = ("lease", "voters", "fence")  # the settings that only exclusive systems have
 
 
@@ -110,14 +114,16 @@ def _faults(
 def _voters(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
-    known = parts.servers
+    servers = parts.servers
     lost = (*path, "voters") in parts.lost
-    if "voters" not in system and not lost and len(known) > MAX_VOTERS:
-        message = f"required with {len(known)} servers; list at most {MAX_VOTERS} of them as voters"
+    if "voters" not in system and not lost and len(servers) > MAX_VOTERS:
+        message = (
+            f"required with {len(servers)} servers; list at most {MAX_VOTERS} of them as voters"
+        )
         yield ValidationIssue((*path, "voters"), message)
     for at, id in enumerate(system.get("voters", ())):
-        if known and id not in known:
-            message = f"unknown server {shown(id)}{suggestion(id, known)}"
+        if servers and id not in servers:
+            message = f"unknown server {shown(id)}{suggestion(id, servers)}"
             yield ValidationIssue((*path, "voters", at), message)
 
 

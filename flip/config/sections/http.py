@@ -97,7 +97,8 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     listen = given.get("listen")
     if listen is None:
         return
-    path, (host, port) = ("http", "listen"), host_and_port(listen)
+    path = ("http", "listen")
+    host, port = host_and_port(listen)
     if not 1 <= port <= PORTS:
         yield ValidationIssue(path, f"expected a port from 1 to {PORTS}, not {shown(listen)}")
     try:

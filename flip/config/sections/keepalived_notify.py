@@ -90,7 +90,7 @@ def scripts(system: Section) -> tuple[NotifyScripts, ...]:
             group=entry.get("type") == "group",
             priority={id: int(value) for id, value in entry.get("priority", {}).items()},
             servers=tuple(entry.get("servers", ())),
-            programs={name: found for name in PROGRAMS if (found := program(entry, name))},
+            programs={name: script for name in PROGRAMS if (script := program(entry, name))},
             user=entry.get("user"),
         )
         for entry in system.get(SETTING, ())
@@ -106,8 +106,8 @@ def programs_of(system: System, server: str) -> Iterator[tuple[str, JsonPath, Pr
     """Yield the key, the path within the system and the value of each program of a server."""
     for at, entry in enumerate(system.keepalived_notify):
         if not entry.servers or server in entry.servers:
-            for setting, found in entry.programs.items():
-                yield hook_key(at, setting), (SETTING, at, setting), found
+            for setting, script in entry.programs.items():
+                yield hook_key(at, setting), (SETTING, at, setting), script
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:

@@ -60,7 +60,8 @@ def parse(content: bytes) -> list[str]:
     """
     if len(content) > MAX_SIZE:
         raise ValueError(f"larger than {MAX_SIZE // 1024} KiB; expected one key per line")
-    keys = [*dict.fromkeys(filter(None, map(str.strip, decode(content).split("\n"))))]
+    lines = (line.strip() for line in decode(content).split("\n"))
+    keys = list(dict.fromkeys(line for line in lines if line))  # without duplicates
     if not keys:
         raise ValueError("the file is empty; write the output of 'flip keygen' to it")
     return keys

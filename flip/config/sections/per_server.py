@@ -1,4 +1,9 @@
-"""The settings that single out servers: their `config` overrides, and a system's `order`."""
+"""The settings that single out servers: their `config` overrides, and a system's `order`.
+
+A system's `config` is merged from *layers*, each of which overrides the previous ones:
+`cluster.config`, the system's `config`, the server's `config`, and the server's `system_config` for
+that system.
+"""
 
 from __future__ import annotations
 
@@ -63,7 +68,10 @@ def variants(parts: PartialDocument, name: str) -> Iterator[MergedConfig]:
     seen: set[str] = set()
     for id, server in parts.servers.items():
         layers = [layer for _, layer in overrides(parts, name, id)]
-        if any(layers) and name in listed(server) and (text := json.dumps(layers)) not in seen:
+        if not any(layers) or name not in listed(server):
+            continue
+        text = json.dumps(layers)
+        if text not in seen:
             seen.add(text)
             yield merged(parts, name, id)
 

@@ -1,4 +1,9 @@
-"""Parsing and validation of data points, each written as a string, a list or an object."""
+"""Parsing and validation of data points, each written as a string, a list or an object.
+
+A data point is the unit of failover. Its *members* are the resources that move together: a string
+is its own only member, and a list or an object can have several. `Written` is any of the three JSON
+forms.
+"""
 
 from __future__ import annotations
 
@@ -45,17 +50,17 @@ def special(data: Iterable[Written], config: Mapping[str, Any]) -> dict[str, Poi
 
     :param config: the system's `config`, merged with `cluster.config` and the server's overrides.
     """
-    found: dict[str, Point] = {}
+    by_id: dict[str, Point] = {}
     for written in data:
         if isinstance(written, str):
             continue
-        own = {} if isinstance(written, list) else written
+        settings = {} if isinstance(written, list) else written
         id = id_of(written)
-        own_config = own.get("config", {})
-        found[id] = Point(
-            id, members_of(written), own.get("prefer"), {**config, **own_config}, own_config
+        own_config = settings.get("config", {})
+        by_id[id] = Point(
+            id, members_of(written), settings.get("prefer"), {**config, **own_config}, own_config
         )
-    return found
+    return by_id
 
 
 def as_written(point: Point | str) -> Written:

@@ -1,6 +1,10 @@
 """Parses one route or rule, as `ip route`, `ip rule` or keepalived spells it.
 
 The result does not depend on the host, so a table name stays a name.
+
+An entry is split into *terms*, each a keyword and its value, and synonyms are replaced by one
+canonical keyword. The functions in `READERS` validate the terms and return them as `Words`. They
+raise ValueError with a message for the user.
 """
 
 from __future__ import annotations
@@ -14,9 +18,11 @@ from typing import Any
 from flip.config.locations import shown, suggestion
 from flip.config.sections.address_settings import LONGEST_LABEL, PRIORITY
 
-MAIN, HIGHEST = 254, 0xFFFFFFFF  # RT_TABLE_MAIN; the maximum table, metric, priority or mark
+MAIN = 254  # RT_TABLE_MAIN
+HIGHEST = 0xFFFFFFFF  # the maximum table, metric, priority or mark
 FIRST_METRIC = {4: 0, 6: 1}  # the most preferred metric by IP version; in IPv6, 0 means 1024
-LEAST_MTU, LARGEST_MTU = 68, 65520  # Linux would silently lower a larger one
+LEAST_MTU = 68
+LARGEST_MTU = 65520  # Linux would silently lower a larger one
 TABLES = {"default": 253, "main": MAIN, "local": 255}  # the same on every host
 SCOPES = {"global": 0, "universe": 0, "site": 200, "link": 253, "host": 254}
 ON_LINK = "onlink"
@@ -137,48 +143,58 @@ READERS: dict[str, Callable[[str], Words]] = {"routes": _route, "rules": _rule}
 def _terms(setting: str, text: str) -> Iterator[tuple[str, str, str]]:
     """Yield each term of an entry: the keyword as spelled, its canonical name, and its value."""
     is_route = setting == "routes"
-    known, synonyms = (ROUTE, ROUTE_WORDS) if is_route else (RULE, RULE_WORDS)
+    keywords, synonyms = (ROUTE, ROUTE_WORDS) if is_route else (RULE, RULE_WORDS)
     rest = deque(text.split())
     while rest:
-        one = rest.popleft()
-        word = synonyms.get(one, one)
-        if one in TYPES or one in FAMILIES or (one == ON_LINK and is_route):
-            yield _flag(one)
-        elif is_route and (one in EVERYWHERE or one[0].isdigit() or ":" in one):
-            yield "to", "to", one  # the keyword is optional in any position
-        elif word in known or (word == "type" and not is_route):
+        spelled = rest.popleft()
+        word = synonyms.get(spelled, spelled)
+        if spelled in TYPES or spelled in FAMILIES or (spelled == ON_LINK and is_route):
+            yield _flag(spelled)
+        elif is_route and _is_destination(spelled):
+            yield "to", "to", spelled  # the keyword is optional in any position
+        elif word in keywords or (word == "type" and not is_route):
             if rest and rest[0] in INFIXES.get(word, ()):
                 yield _flag(rest.popleft())
             if not rest:
-                raise ValueError(f"{one} requires a value")
-            yield one, word, rest.popleft()
+                raise ValueError(f"{spelled} requires a value")
+            yield spelled, word, rest.popleft()
         else:
-            raise ValueError(f"unknown keyword {shown(one)}{suggestion(one, known)}")
+            raise ValueError(f"unknown keyword {shown(spelled)}{suggestion(spelled, keywords)}")
 
 
-def _flag(one: str) -> tuple[str, str, str]:
+def _is_destination(text: str) -> bool:
+    """Return whether a word looks like a network or an address instead of a keyword."""
+    return text in EVERYWHERE or text[0].isdigit() or ":" in text
+
+
+def _flag(spelled: str) -> tuple[str, str, str]:
     """Return the term of a keyword that has no value."""
-    return one, "type" if one in TYPES else "family" if one in FAMILIES else one, one
+    if spelled in TYPES:
+        return spelled, "type", spelled
+    if spelled in FAMILIES:
+        return spelled, "family", spelled
+    return spelled, spelled, spelled
 
 
 def _pairs(setting: str, text: str) -> dict[str, str]:
     """Split an entry into a mapping from canonical keyword to value."""
-    found: dict[str, str] = {}
+    words: dict[str, str] = {}
     for _, word, value in _terms(setting, text):
-        if word in found and (word != "family" or found[word] != value):
+        if word in words and (word != "family" or words[word] != value):
             raise ValueError(f"{word} is specified twice")
-        found[word] = value
-    return found
+        words[word] = value
+    return words
 
 
 def _version(words: Mapping[str, str]) -> int:
     """Return the IP version of an entry. As in `ip`, it is 4 if nothing indicates otherwise."""
     texts = [words[word] for word in ("from", "to", "via", "src") if word in words]
-    versions = {
-        6 if ":" in text or text == "default6" else 4
-        for text in texts
-        if text == "default6" or normal(text.partition("/")[0])
-    }
+    versions = set()
+    for text in texts:
+        if text == "default6":
+            versions.add(6)
+        elif normal(text.partition("/")[0]):
+            versions.add(6 if ":" in text else 4)
     if "family" in words:
         versions.add(FAMILIES[words["family"]])
     if len(versions) > 1:
@@ -193,8 +209,11 @@ def _reject(words: Mapping[str, str], *excluded: str) -> str | None:
         raise ValueError(f"unknown type {shown(kind)}{suggestion(kind, TYPES)}")
     if kind not in REJECTS:
         return None
-    for word in filter(words.__contains__, excluded):
-        raise ValueError(f"{kind} discards packets, so {word} has no effect; remove one of them")
+    for word in excluded:
+        if word in words:
+            raise ValueError(
+                f"{kind} discards packets, so {word} has no effect; remove one of them"
+            )
     return kind
 
 

@@ -41,24 +41,33 @@ def former(config: str) -> Iterator[RouteOrRule]:
 
     :param config: a data point's `config`, as JSON text.
     """
-    read = json.loads(config) if any(f'"{setting}"' in config for setting in READERS) else {}
+    settings = json.loads(config) if any(f'"{setting}"' in config for setting in READERS) else {}
     for setting in READERS:
-        for text in read.get(setting, ()):
+        for text in settings.get(setting, ()):
             with suppress(ValueError):  # a newer version may have stored unknown keywords
-                yield _parse_entry(setting, text, read, _SystemAddresses({}, frozenset(), False))
+                yield _parse_entry(
+                    setting, text, settings, _SystemAddresses({}, frozenset(), False)
+                )
 
 
 def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
     """Yield the index of each IPv4 route that is still used after its `src` has expired."""
+    # Linux removes a route with its `src` only from table main. A different table stays in use
+    # if a rule selects it by anything other than a VIP as the source.
     tables = {
-        one.words["table"]
-        for one in entries
-        if one.setting == "rules"
-        and _single(one.words.get("from", "")) not in {ip for _, ip in one.addresses}
+        entry.words["table"]
+        for entry in entries
+        if entry.setting == "rules"
+        and _single(entry.words.get("from", "")) not in {ip for _, ip in entry.addresses}
     } - {MAIN}
-    for at, one in enumerate(entries):
-        source = one.words.get("src")
-        if source and ":" not in source and not host_source(one) and one.words["table"] in tables:
+    for at, entry in enumerate(entries):
+        source = entry.words.get("src")
+        if (
+            source
+            and ":" not in source
+            and not host_source(entry)
+            and entry.words["table"] in tables
+        ):
             yield at
 
 
@@ -74,23 +83,24 @@ def local_entries(config: Config) -> Iterator[tuple[JsonPath, RouteOrRule]]:
         addressing = config.systems[name].addressing
         entries = addressing.routes_and_rules if addressing is not None else ()
         for setting in READERS:
-            for at, one in enumerate(one for one in entries if one.setting == setting):
-                yield (*local_path(config, name, setting), at), one
+            of_setting = [entry for entry in entries if entry.setting == setting]
+            for at, entry in enumerate(of_setting):
+                yield (*local_path(config, name, setting), at), entry
 
 
 def unknown_tables(config: Config, exists: Callable[[str], object]) -> Iterator[ValidationIssue]:
     """Yield an error for each of this node's entries with a table name that the host lacks."""
     exists = cache(exists)
-    for path, one in local_entries(config):
-        name = one.words["table"]
+    for path, entry in local_entries(config):
+        name = entry.words["table"]
         if isinstance(name, str) and not exists(name):
             yield ValidationIssue(path, no_table(name))
 
 
 def unknown_sources(config: Config, is_local: Callable[[str], bool]) -> Iterator[ValidationIssue]:
     """Yield an issue for each of this node's routes with a `src` that the host lacks."""
-    for path, one in local_entries(config):
-        if (source := host_source(one)) and not is_local(source):
+    for path, entry in local_entries(config):
+        if (source := host_source(entry)) and not is_local(source):
             yield ValidationIssue(
                 path,
                 f"src {source} is neither a VIP of the system nor an address of this host; if the"
@@ -117,8 +127,8 @@ def extensions(system: Section, config: Mapping[str, Any]) -> Iterator[tuple[str
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             source = host_source(next(entries))
-            if found := newer_syntax(setting, text) or (source and f"src {source}"):
-                yield setting, at, found
+            if words := newer_syntax(setting, text) or (source and f"src {source}"):
+                yield setting, at, words
 
 
 def faults(
@@ -164,8 +174,8 @@ class _SystemAddresses(NamedTuple):
 def _addresses(system: Section, config: Mapping[str, Any]) -> _SystemAddresses:
     interfaces = {}
     for _, written in written_points(system):
-        own = written.get("config", {}) if isinstance(written, Mapping) else {}
-        interface = own.get("interface", config.get("interface", UNDETECTED))
+        point_config = written.get("config", {}) if isinstance(written, Mapping) else {}
+        interface = point_config.get("interface", config.get("interface", UNDETECTED))
         for _, member in members_at(written):
             ip = normal(member.partition("/")[0])
             if ip is not None and isinstance(interface, str):
@@ -177,19 +187,20 @@ def _addresses(system: Section, config: Mapping[str, Any]) -> _SystemAddresses:
 def _parse_entry(
     setting: str, text: str, config: Mapping[str, Any], addresses: _SystemAddresses
 ) -> RouteOrRule:
+    """Parse an entry, find the VIPs that it follows, and give a route its default `dev`."""
     words = READERS[setting](text)
     interfaces = addresses.interfaces
     ends = (words[word] for word in ("from", "to") if word in words)
     named = (words.get("src"),) if setting == "routes" else map(_single, ends)
-    owner = next((ip for ip in named if ip in interfaces), None)
-    belongs = addresses.pairs if owner is None else frozenset({(interfaces[owner], owner)})
+    vip = next((ip for ip in named if ip in interfaces), None)
+    followed = addresses.pairs if vip is None else frozenset({(interfaces[vip], vip)})
     if setting == "routes" and "dev" not in words:
         detected = UNDETECTED if addresses.detected else None
-        interface = config.get("interface", detected) if owner is None else interfaces[owner]
+        interface = config.get("interface", detected) if vip is None else interfaces[vip]
         if not isinstance(interface, str):
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface
-    return RouteOrRule(setting, words, belongs)
+    return RouteOrRule(setting, words, followed)
 
 
 def _single(network: str) -> str | None:

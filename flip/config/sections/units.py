@@ -1,4 +1,8 @@
-"""Declaration and validation of `units`, the systemd units that a system's data points run."""
+"""Declaration and validation of `units`, the systemd units that a system's data points run.
+
+`faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
+whose input is in `parts.lost`, so that one mistake is reported only once.
+"""
 
 from __future__ import annotations
 
@@ -66,9 +70,11 @@ def _conflicts(path: JsonPath, system: Section) -> Iterator[ValidationIssue]:
     if system.get("remove_on_start") is False:
         message = 'not allowed with "units", which must not run on two nodes; remove it'
         yield ValidationIssue((*path, "remove_on_start"), message)
-    for at, one in enumerate(system.get("data", ()) if "provider" not in system else ()):
-        members = one.get("members", ()) if isinstance(one, dict) else one
-        if isinstance(members, list) and members != [id_of(one)]:
+    if "provider" in system:
+        return
+    for at, written in enumerate(system.get("data", ())):
+        members = written.get("members", ()) if isinstance(written, dict) else written
+        if isinstance(members, list) and members != [id_of(written)]:
             message = 'with "units", only VIPs can be members of a group; use a plain name'
             yield ValidationIssue((*path, "data", at), message)
 

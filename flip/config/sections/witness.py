@@ -1,4 +1,8 @@
-"""Computed defaults and validation of the `witness` settings."""
+"""Computed defaults and validation of the `witness` settings.
+
+`faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
+whose input is in `parts.lost`, so that one mistake is reported only once.
+"""
 
 from __future__ import annotations
 

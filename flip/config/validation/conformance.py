@@ -57,9 +57,10 @@ def _always(value: Any) -> bool:
     return True
 
 
-def _is_listed(value: Any, values: list[Any], _: Schema) -> bool:
+def _is_listed(value: Any, choices: list[Any], _: Schema) -> bool:
     # In JSON, false is not 0.
-    return any(value == one and isinstance(value, bool) == isinstance(one, bool) for one in values)
+    is_bool = isinstance(value, bool)
+    return any(value == choice and is_bool == isinstance(choice, bool) for choice in choices)
 
 
 def _has_unique_strings(value: list[Any], _unique: bool, _: Schema) -> bool:
@@ -98,5 +99,5 @@ _KEYWORDS: dict[str, tuple[Callable[[Any], bool], Callable[[Any, Any, Schema], b
     "required": (_OBJECT, lambda value, names, _: all(name in value for name in names)),
     "properties": (_OBJECT, _properties_conform),
     "additionalProperties": (_OBJECT, _others_conform),
-    "propertyNames": (_OBJECT, lambda value, form, _: all(conforms(one, form) for one in value)),
+    "propertyNames": (_OBJECT, lambda value, form, _: all(conforms(name, form) for name in value)),
 }

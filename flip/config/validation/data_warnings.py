@@ -24,9 +24,9 @@ def faults(config: Config) -> Iterator[ValidationIssue]:
         path = ("cluster", "system", name, "data")
         non_ascii = []
         for at, member in _members(system):
-            found = host(member)
-            if found is not None:
-                yield from addresses.add(system, at, member, found)
+            address = host(member)
+            if address is not None:
+                yield from addresses.add(system, at, member, address)
             elif not member.strip() or member != member.strip():
                 message = f"{shown(member)} is empty or has leading or trailing whitespace"
                 yield ValidationIssue((*path, at), message)
@@ -36,8 +36,8 @@ def faults(config: Config) -> Iterator[ValidationIssue]:
                 )
             elif not member.isascii():
                 non_ascii.append(((*path, at), member))
-            elif (left := placeholder(member)) is not None:
-                yield ValidationIssue((*path, at), f"{shown(left)} is an unexpanded placeholder")
+            elif (marker := placeholder(member)) is not None:
+                yield ValidationIssue((*path, at), f"{shown(marker)} is an unexpanded placeholder")
         yield from lookalikes(non_ascii)
     yield from addresses.targets(config)
 
@@ -62,7 +62,8 @@ def _members(system: System) -> Iterator[tuple[int, str]]:
     """Yield each member of a system's data points, after the index of its data point."""
     for at, id in enumerate(system.data):
         point = system.special.get(id)
-        for member in (id,) if point is None else point.members:
+        members = (id,) if point is None else point.members
+        for member in members:
             yield at, member
 
 
@@ -76,13 +77,14 @@ class _Addresses:
         self._on_one_host = all(map(is_loopback, self._servers))
         if config.bind is not None:
             self._servers.setdefault(_packed(config.bind), ("bind",))
+        # By address and link: the system, data index and notation of its first occurrence.
         self._first: dict[tuple[bytes, str], tuple[str, int, str]] = {}
 
     def add(
-        self, system: System, at: int, text: str, found: HostAddress
+        self, system: System, at: int, text: str, address: HostAddress
     ) -> Iterator[ValidationIssue]:
         """Record an address and yield the warnings about it."""
-        packed, prefix = found
+        packed, prefix = address
         path = ("cluster", "system", system.name, "data", at)
         point = system.special.get(system.data[at])
         config = system.config if point is None else point.config
@@ -102,14 +104,14 @@ class _Addresses:
                 " which partitions the cluster; use a different address"
             )
             yield ValidationIssue(path, message)
-        link = str(config.get("interface")) if found.is_link_local else ""
+        link = str(config.get("interface")) if address.is_link_local else ""
         here = (system.name, at, text)
-        name, before, other = self._first.setdefault((packed, link), here)
-        if name != system.name:
-            message = f"{text} is also in {place(('cluster', 'system', name))}"
+        first_system, first_at, notation = self._first.setdefault((packed, link), here)
+        if first_system != system.name:
+            message = f"{text} is also in {place(('cluster', 'system', first_system))}"
             yield ValidationIssue(path, f"{message}, so two nodes could hold it at once")
-        elif (before, other) != (at, text):
-            message = f"{text} is the same address as {other} at {place((*path[:-1], before))}"
+        elif (first_at, notation) != (at, text):
+            message = f"{text} is the same address as {notation} at {place((*path[:-1], first_at))}"
             yield ValidationIssue(path, f"{message}, so two nodes could hold it; remove one entry")
 
     def targets(self, config: Config) -> Iterator[ValidationIssue]:
@@ -117,26 +119,28 @@ class _Addresses:
         for system in config.systems.values():
             for check in system.checks:
                 target = _target(check)
-                found = self._first.get((_packed(target), "")) if target else None
-                if found is not None:
+                vip = self._first.get((_packed(target), "")) if target else None
+                if vip is not None:
                     message = (
-                        f"{target} is a VIP of system {found[0]}, so the check tests its current"
+                        f"{target} is a VIP of system {vip[0]}, so the check tests its current"
                         " owner instead of this node; use an address that does not move"
                     )
                     yield ValidationIssue((*system.place_of(check), check.kind), message)
-        for address in () if config.witness is None else config.witness.addresses:
-            found = self._first.get((_packed(address), ""))
-            if found is not None:
+        if config.witness is None:
+            return
+        for address in config.witness.addresses:
+            vip = self._first.get((_packed(address), ""))
+            if vip is not None:
                 message = (
-                    f"{address} is a VIP of system {found[0]}, so its owner always reaches it; use"
+                    f"{address} is a VIP of system {vip[0]}, so its owner always reaches it; use"
                     " a host outside the cluster"
                 )
                 yield ValidationIssue(("witness", "ping"), message)
 
 
 def _packed(address: str) -> bytes:
-    found = host(address)
-    return b"" if found is None else found.packed
+    parsed = host(address)
+    return b"" if parsed is None else parsed.packed
 
 
 def _target(check: Check) -> str:

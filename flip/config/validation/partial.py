@@ -11,7 +11,7 @@ from flip.config.locations import JsonPath, ValidationIssue, is_text
 
 Section = Mapping[str, Any]
 
-_GAP = object()
+_GAP = object()  # stands in for a removed item of a list
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,20 +29,20 @@ class PartialDocument:
     @property
     def servers(self) -> Mapping[str, Section]:
         """The servers by ID."""
-        found: Mapping[str, Section] = self.top.get("servers", {})
-        return found
+        servers: Mapping[str, Section] = self.top.get("servers", {})
+        return servers
 
     @property
     def cluster(self) -> Section:
         """The `cluster` section."""
-        found: Section = self.top.get("cluster", {})
-        return found
+        cluster: Section = self.top.get("cluster", {})
+        return cluster
 
     @property
     def systems(self) -> Mapping[str, Section]:
         """The systems by name."""
-        found: Mapping[str, Section] = self.cluster.get("system", {})
-        return found
+        systems: Mapping[str, Section] = self.cluster.get("system", {})
+        return systems
 
     @property
     def knows_systems(self) -> bool:
@@ -52,9 +52,9 @@ class PartialDocument:
     @property
     def knows_lists(self) -> bool:
         """True if no server's list of systems can have lost an entry through removal."""
-        other = ("ip", "port", "priority", "config", "system_config")
+        unrelated = ("ip", "port", "priority", "config", "system_config")
         return "servers" in self.top and not any(
-            path[:1] == ("servers",) and (len(path) < 3 or path[2] not in other)
+            path[:1] == ("servers",) and (len(path) < 3 or path[2] not in unrelated)
             for path in self.lost
         )
 
@@ -70,14 +70,14 @@ def usable(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> PartialD
     lost = {fault.path for fault in faults if not fault.usable}
     if not lost:
         return PartialDocument(value)
-    left: dict[str, Any] = copy.deepcopy(value)
+    remainder: dict[str, Any] = copy.deepcopy(value)
     gaps: dict[int, list[Any]] = {}  # lists with removed items, indexed by `id()`
     # Remove nested values before their containers.
     for path in sorted(lost, key=len, reverse=True):
-        _take_out(left, path, gaps)
+        _take_out(remainder, path, gaps)
     for items in gaps.values():
         items[:] = [item for item in items if item is not _GAP]
-    return PartialDocument(left, lost)
+    return PartialDocument(remainder, lost)
 
 
 def _take_out(value: Any, path: JsonPath, gaps: dict[int, list[Any]]) -> None:

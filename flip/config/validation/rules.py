@@ -1,4 +1,8 @@
-"""Validation rules that the JSON schema cannot express, mostly between settings."""
+"""Validation rules that the JSON schema cannot express, mostly between settings.
+
+`faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
+whose input is in `parts.lost`, so that one mistake is reported only once.
+"""
 
 from __future__ import annotations
 
@@ -48,10 +52,12 @@ def quorum_in_range(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def names_fit_packets(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    for above, names in (("servers",), parts.servers), (("cluster", "system"), parts.systems):
+    names_by_path = {("servers",): parts.servers, ("cluster", "system"): parts.systems}
+    for above, names in names_by_path.items():
         for name in names:
             size = len(name.encode())
-            if size > MAX_NAME >= len(name):
+            # The schema reports a name that has too many characters.
+            if len(name) <= MAX_NAME < size:
                 message = f"the name is {size} bytes long in UTF-8; the limit is {MAX_NAME}"
                 yield ValidationIssue((*above, name), message)
 
@@ -64,14 +70,14 @@ def one_list_of_systems(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def systems_known(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    known = parts.systems
+    systems = parts.systems
     if not parts.knows_systems:
         return
-    guesses = Suggestions(known)
+    guesses = Suggestions(systems)
     for id, server in parts.servers.items():
         for key in ("systems", "system"):
             for at, name in enumerate(server.get(key, ())):
-                if name not in known:
+                if name not in systems:
                     is_node = name in parts.servers
                     message = not_a_system(name) if is_node else f"unknown system {shown(name)}"
                     yield ValidationIssue(("servers", id, key, at), message + guesses[name])
@@ -100,18 +106,18 @@ def systems_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
 def config_fits_argument(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
-        own = [
+        point_configs = [
             ((*path, "data", at, "config"), written["config"])
             for at, written in enumerate(system.get("data", ()))
             if isinstance(written, Mapping) and "config" in written
         ]
         for config, _, id in variants(parts, name):
             server = "" if id is None else f" and the overrides of server {shown(id)}"
-            found = [*_fits(config, (*path, "config"), f"cluster.config{server}")]
-            for where, values in own:
-                found += _fits(config | values, where, f"the system's config{server}")
-            yield from found
-            if found:
+            issues = [*_fits(config, (*path, "config"), f"cluster.config{server}")]
+            for where, values in point_configs:
+                issues += _fits(config | values, where, f"the system's config{server}")
+            yield from issues
+            if issues:
                 break
 
 

@@ -1,4 +1,8 @@
-"""Configuration warnings: settings that are valid but probably mistakes."""
+"""Configuration warnings: settings that are valid but probably mistakes.
+
+Each function in `RULES` examines a valid configuration, and the facts about this host in `Host`. A
+warning never prevents a start.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
 from flip.config.validation import data_warnings
 from flip.config.validation.insecure_keys import why_insecure
-from flip.config.values import Config, Problem, Program, System
+from flip.config.values import Check, Config, Problem, Program, System
 from flip.plurals import quantity
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
@@ -33,7 +37,8 @@ SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
 RECORD_SIZE = 200  # bytes of a packet with one record, excluding five IDs and the system names
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
 SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
-RENEWALS, BUSY = 3, 0.1  # renewals per lease; the fraction of the lease that they may take
+RENEWALS = 3  # per lease
+BUSY = 0.1  # the fraction of the lease that the renewals may take
 SWEEPING = 0.15  # the fraction of an exclusive lease that removing the addresses may take
 SHORT_PING = 0.01  # seconds; a probe is six pings
 IN_MEMORY = {"tmpfs", "ramfs"}  # file system types
@@ -80,6 +85,7 @@ def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
 
 
 def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a quorum that allows no failover, or that both sides of a partition can have."""
     count = len(config.servers)
     needed = config.quorum
     if config.joining:
@@ -90,7 +96,7 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
         remedy = "add an arbiter (a third server without systems)"
         if count > 2:
             remedy = f"lower the quorum to {count // 2 + 1}, a majority"
-        elif not any(one.exclusive for one in config.systems.values()):
+        elif not any(system.exclusive for system in config.systems.values()):
             remedy += " or a witness that both can ping"
         message = f"{needed} of {count} cannot be reached when one node is down"
         yield ValidationIssue(("quorum",), f"{message}, so no failover is possible; {remedy}")
@@ -103,6 +109,7 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a witness that has no tie to break, or could give quorum to both halves."""
     count = len(config.servers)
     if config.witness is None or config.joining:
         return
@@ -133,6 +140,7 @@ def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a cluster key that is insecure, short or world-readable."""
     weak = False
     for number, key in enumerate(config.keys):
         reason = why_insecure(key)
@@ -151,6 +159,7 @@ def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn once per system of each configured interface that this host lacks."""
     for name in config.me.systems:
         system = config.systems[name]
         path: JsonPath = ("cluster", "system", name)
@@ -175,9 +184,9 @@ def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of routes and rules that name an interface which does not exist on this host."""
     # Most entries share one set of addresses, which may be large.
     used = cache(lambda addresses: {interface for interface, _ in addresses})
-    for path, one in local_entries(config):
-        for name in filter(None, map(one.words.get, ("dev", "iif", "oif"))):
-            if name not in host.interfaces and name not in used(one.addresses):
+    for path, entry in local_entries(config):
+        for name in filter(None, map(entry.words.get, ("dev", "iif", "oif"))):
+            if name not in host.interfaces and name not in used(entry.addresses):
                 yield ValidationIssue(path, _no_interface(name, host))
 
 
@@ -209,6 +218,7 @@ def loopback(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def single_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a cluster without systems, and of a system that cannot fail over."""
     if not (config.systems or config.joining):
         yield ValidationIssue(
             ("cluster", "system"), "no systems are defined, so this cluster manages no resources"
@@ -223,13 +233,16 @@ def single_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a `hook_timeout` that is too short, also once a group's hooks share it."""
     for name, system in config.systems.items():
         place = ("cluster", "system", name, "data")
         if system.hook_timeout < SHORT_HOOK and system.provider is None:
             message = f"{system.hook_timeout * 1000:g} ms is too short for most hooks to start"
             yield ValidationIssue((*place[:-1], "hook_timeout"), f"{message}; increase it")
             continue
-        for at, id in enumerate(system.data if system.special else ()):
+        if not system.special:
+            continue
+        for at, id in enumerate(system.data):
             point = system.special.get(id)
             count = 1 if point is None else len(point.members)
             each = system.hook_timeout / count
@@ -239,10 +252,11 @@ def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn if more data points prefer a server than its weight entitles it to."""
     for name, system in config.systems.items():
-        found = Counter(point.prefer for point in system.special.values() if point.prefer)
+        counts = Counter(point.prefer for point in system.special.values() if point.prefer)
         weights = {id: config.servers[id].weight for id in config.servers_of(name)}
-        for id, count in found.items():
+        for id, count in counts.items():
             share = math.ceil(len(system.data) * weights[id] / sum(weights.values()))
             if count > share:
                 message = f"{count} of {len(system.data)} data points prefer {id}, whose fair share"
@@ -252,8 +266,7 @@ def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of health checks that always fail or that cannot detect a hung service."""
-    systems = config.systems.values()
-    for check, path in ((one, system.place_of(one)) for system in systems for one in system.checks):
+    for check, path in _placed_checks(config):
         if check.kind == "link" and check.target not in host.interfaces:
             if path[2] in config.me.systems:
                 yield ValidationIssue((*path, "link"), _no_interface(check.target, host))
@@ -269,6 +282,13 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
         elif check.send and not check.send.endswith((b"\n", b"\0")) and check.send.isascii():
             message = r"most services respond only to a complete line; is \r\n missing?"
             yield ValidationIssue((*path, "send"), message)
+
+
+def _placed_checks(config: Config) -> Iterator[tuple[Check, JsonPath]]:
+    """Yield each health check with its path, which begins with "cluster", "system" and the name."""
+    for system in config.systems.values():
+        for check in system.checks:
+            yield check, system.place_of(check)
 
 
 def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -295,24 +315,26 @@ def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of paths with shell or systemd expansions, which flip does not perform."""
-    own = ("hook_dir", "state_dir", "control")
+    node_paths = ("hook_dir", "state_dir", "control")
     given: list[tuple[JsonPath, str]] = [
-        ((name,), str(getattr(config, name) or "")) for name in own
+        ((name,), str(getattr(config, name) or "")) for name in node_paths
     ]
     given += [(path, f"/{executable(program)}") for path, program in _programs(config)]
     for path, text in given:
-        found = _EXPANDED.search(redact_urls(text))
-        if found:
+        expansion = _EXPANDED.search(redact_urls(text))
+        if expansion:
             remedy = "write the full path"
-            if path[0] in own:
+            if path[0] in node_paths:
                 remedy += ", or begin it with ~/"
-            yield ValidationIssue(path, f"{shown(found['what'])} is not expanded; {remedy}")
+            yield ValidationIssue(path, f"{shown(expansion['what'])} is not expanded; {remedy}")
 
 
 def arguments(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of arguments that are one of flip's variables, which only a shell would expand."""
     for path, program in _programs(config):
-        for at, word in enumerate(() if isinstance(program, str) else program):
+        if isinstance(program, str):
+            continue
+        for at, word in enumerate(program):
             if _VARIABLE.fullmatch(word):
                 message = f'{shown(word)} is not expanded; use a shell: ["sh", "-c", "COMMAND"]'
                 yield ValidationIssue((*path, at), message)
@@ -336,6 +358,7 @@ def _programs(config: Config) -> Iterator[tuple[JsonPath, Program]]:
 
 
 def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn once if this host's locale would change the bytes that hooks receive."""
     if host.encoding == "utf-8":
         return
     for name in config.me.systems:
@@ -369,9 +392,13 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
         system = config.systems[name]
         if system.addressing is None:
             continue
-        word = "lease" if system.exclusive else "kernel_lease"
-        lease = system.lease if system.exclusive else system.addressing.kernel_lease
-        place = ("cluster", "system", name, *((word,) if system.exclusive else ("config", word)))
+        place: JsonPath
+        if system.exclusive:
+            lease = system.lease
+            place = ("cluster", "system", name, "lease")
+        else:
+            lease = system.addressing.kernel_lease
+            place = ("cluster", "system", name, "config", "kernel_lease")
         count = len(system.data)
         shared = system.addressing.shared_lease
         if shared and (obstacle := _sharing_obstacle(system, host)):
@@ -380,8 +407,8 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
             )
             yield ValidationIssue(("cluster", "system", name, "config", "shared_lease"), message)
         elif shared:
-            count = sum(":" in datum for datum in system.data)
-        taken = SEARCH * count**2
+            count = sum(":" in datum for datum in system.data)  # IPv6 cannot share
+        renewal = SEARCH * count**2
         removing = sweep(len(system.data))
         if system.exclusive and removing > SWEEPING * lease:
             least = math.ceil(removing / SWEEPING)
@@ -390,11 +417,11 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
                 f" is deducted from the lease; use at least {1000 * least}"
             )
             yield ValidationIssue(place, message)
-        if lease and RENEWALS * taken > BUSY * lease:
-            least = math.ceil(RENEWALS * taken / BUSY)
+        if lease and RENEWALS * renewal > BUSY * lease:
+            least = math.ceil(RENEWALS * renewal / BUSY)
             message = (
-                f"the kernel needs {taken:.1f} s for each renewal of {count} addresses, so they may"
-                f" expire while this node is running; use at least {1000 * least}"
+                f"the kernel needs {renewal:.1f} s for each renewal of {count} addresses, so they"
+                f" may expire while this node is running; use at least {1000 * least}"
             )
             yield ValidationIssue(place, message + ("" if shared else ", or set shared_lease"))
 
@@ -411,7 +438,7 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
 
 def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
-    id = max(len(id.encode()) for id in config.servers)
+    longest_id = max(len(id.encode()) for id in config.servers)
     names = max(
         sum(len(name.encode()) + 2 for name in server.systems) for server in config.servers.values()
     )
@@ -420,7 +447,7 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
         for name, system in config.systems.items()
         if any(check.can_demote for check in system.checks)
     )
-    needed = RECORD_SIZE + 5 * id + names + penalties
+    needed = RECORD_SIZE + 5 * longest_id + names + penalties
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"
@@ -432,8 +459,8 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if the state directory would not survive a reboot or a power failure."""
     state = Path(os.path.realpath(config.state_dir))
-    around = [one for one in host.mounts if state.is_relative_to(one)]
-    if around and host.mounts[max(around, key=len)] in IN_MEMORY:
+    enclosing = [mount for mount in host.mounts if state.is_relative_to(mount)]
+    if enclosing and host.mounts[max(enclosing, key=len)] in IN_MEMORY:
         message = (
             f"{config.state_dir} is on an in-memory file system and is lost on reboot. If all hosts"
             " reboot at once, the nodes revert to their files and lose the changes made with"
