@@ -122,9 +122,10 @@ class StateDirectory:
     def lock(self) -> None:
         make_directory(self._path)
         self._lock.acquire()
-        self._know(*(self._path / name for name in (REGISTER, AGREEMENT)))
+        self._expect_files(*(self._path / name for name in (REGISTER, AGREEMENT)))
 
-    def _know(self, *paths: Path) -> None:
+    def _expect_files(self, *paths: Path) -> None:
+        """Remember those of the files that exist, so that `deleted` notices their loss."""
         self._files.update([*filter(os.path.exists, paths)])  # one step, because threads call it
 
     def unlock(self) -> None:
@@ -138,8 +139,8 @@ class StateDirectory:
         self._has_connected = True
         # Mode 0600, because hook configs may contain secrets.
         os.close(open_file(self._database, os.O_RDWR))
-        self._know(self._database)
-        index = wal.index_of(self._database)
+        self._expect_files(self._database)
+        former_index = wal.index_of(self._database)
         database = sqlite3.connect(
             self._database, timeout=BUSY_TIMEOUT, isolation_level=None, check_same_thread=False
         )
@@ -147,7 +148,7 @@ class StateDirectory:
         database.execute(f"PRAGMA wal_autocheckpoint = {LONG_LOG}")
         with suppress(sqlite3.Error):  # the caller gets the same error on first use
             database.execute("PRAGMA user_version").fetchone()  # makes SQLite read its WAL
-            if wal.dropped_frames(self._database, index, self._read_index()):
+            if wal.dropped_frames(self._database, former_index, self._read_index()):
                 self.mark_stale()
         return database
 
@@ -200,7 +201,7 @@ class StateDirectory:
             file.flush()
             os.fsync(file.fileno())
         os.replace(fresh, self._path / name)
-        self._know(self._path / name)
+        self._expect_files(self._path / name)
         sync(self._path)
 
     def reject(self, mark: str, name: str = REGISTER) -> str:

@@ -97,7 +97,8 @@ class GrantStore:
         self._report = report
         self._report_persistent = report_persistent
         self._commits = GroupCommit(self._prepare, in_thread, now)
-        self._opened = self._dirty = False
+        self._opened = False
+        self._dirty = False  # whether memory has changes that no write has begun to save
 
     def open(self, drained: Collection[str] = ()) -> None:
         """Load the file; if it is missing or unreadable, start empty as on a first start.
@@ -108,14 +109,15 @@ class GrantStore:
         if not self._disk.locked:
             return  # the journal has already reported the reason
         try:
-            known = self._read(drained)
+            stored = self._read(drained)
         except OSError as error:
             self._report(f"cannot read the grant store ({error})")
             return
-        self.voter, self.drained = known.voter, set(known.drained)
-        self.drain_scope = known.drain_scope
-        self.roles = known.roles
-        self._enter({(system, datum): grant for system, datum, grant in known.grants})
+        self.voter = stored.voter
+        self.drained = set(stored.drained)
+        self.drain_scope = stored.drain_scope
+        self.roles = stored.roles
+        self._enter({(system, datum): grant for system, datum, grant in stored.grants})
 
     def _read(self, drained: Collection[str]) -> _File:
         content = self._disk.load()
@@ -144,7 +146,8 @@ class GrantStore:
             return False
         if flush and self._opened and self._dirty:
             try:
-                self._prepare()()
+                write = self._prepare()
+                write()
             except OSError as error:
                 self._report(f"cannot write the grant store ({error})")
         self._opened = False
@@ -178,7 +181,8 @@ class GrantStore:
         """Remove grants. The write is deferred, because a stale grant on disk is harmless."""
         for point in points:
             self._entries.pop(point, None)
-            self._dirty |= self._grants.pop(point, None) is not None
+            if self._grants.pop(point, None) is not None:
+                self._dirty = True
 
     def shorten(self, points: Iterable[Point], lease: int) -> None:
         """Lower the lease of grants. The write is deferred, because a longer one is safe."""
@@ -214,12 +218,12 @@ class GrantStore:
     def _prepare(self) -> Callable[[], frozenset[Point]]:
         """Return a function that writes a snapshot and returns the `doubtful` entries it covers."""
         grants = msgspec.Raw(b"[%b]" % b",".join(self._entries.values()))
-        known = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
+        fields = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
         if self.drain_scope is not None:
-            known["drain_scope"] = msgspec.Raw(msgspec.json.encode(self.drain_scope))
+            fields["drain_scope"] = msgspec.Raw(msgspec.json.encode(self.drain_scope))
         if self.roles is not None:
-            known["roles"] = msgspec.Raw(msgspec.json.encode(self.roles))
-        content = _with_checksum(msgspec.json.encode(known))
+            fields["roles"] = msgspec.Raw(msgspec.json.encode(self.roles))
+        content = _with_checksum(msgspec.json.encode(fields))
         self._dirty = False
         covered = frozenset(self.doubtful)
 
@@ -254,8 +258,8 @@ def _checked(content: bytes) -> bytes:
 
     :raises ValueError: the checksum does not match, so grants or drain flags may be corrupt.
     """
-    found = _CHECKSUM.search(content)
-    if found is not None and int(found[1]) != zlib.crc32(content[: found.start()]):
+    checksum = _CHECKSUM.search(content)
+    if checksum is not None and int(checksum[1]) != zlib.crc32(content[: checksum.start()]):
         raise ValueError("checksum mismatch")
     return content
 
@@ -278,7 +282,7 @@ class GroupCommit(Generic[T]):
         self._prepare = prepare
         self._in_thread = in_thread
         self._now = now
-        self._next: list[Deferred[T]] = []
+        self._next: list[Deferred[T]] = []  # the callers that the next write serves
         self._since: float | None = None  # start time of the write in progress
 
     @property

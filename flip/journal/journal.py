@@ -1,4 +1,9 @@
-"""The state that survives a node's crash: claims, grants, incarnation and events."""
+"""The state that survives a node's crash: claims, grants, incarnation and events.
+
+`Journal` is the interface to two stores. Claims, events and counters go to the state database
+through a `Writer`; a power failure may lose the last of them. Lease grants, drains and roles go to
+the `GrantStore`, which is synced: wait for `Journal.durable` before acknowledging one of those.
+"""
 
 from __future__ import annotations
 
@@ -127,7 +132,8 @@ class Journal:
 
     def remember_incarnation(self, incarnation: int) -> None:
         # A claim number may already have advanced it beyond the record's incarnation.
-        highest = self._contents.incarnation = max(incarnation, self._contents.incarnation)
+        highest = max(incarnation, self._contents.incarnation)
+        self._contents.incarnation = highest
         self._writer.write(partial(Store.remember, name="incarnation", value=highest))
 
     @property
@@ -142,7 +148,8 @@ class Journal:
 
     def remember_drain(self, systems: Iterable[str], scope: DrainScope | None) -> None:
         """Replace `drained` and `drain_scope`; wait for `durable` before acknowledging it."""
-        self._grant_store.drained, self._grant_store.drain_scope = set(systems), scope
+        self._grant_store.drained = set(systems)
+        self._grant_store.drain_scope = scope
         self._remember_drains()
 
     def drain(self, system: str) -> None:

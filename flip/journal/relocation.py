@@ -36,8 +36,8 @@ def occupants(source: Path, target: Path) -> list[str]:
     """Return the entries of `target` that the state needs, except for a copy of `source`."""
     identity = _identity(source)
     is_copy = identity is not None and identity == _identity(target)
-    own = state_files(target) if is_copy else ()
-    return [name for name in _entries(target) if name not in own]
+    copied = state_files(target) if is_copy else ()
+    return [name for name in _entries(target) if name not in copied]
 
 
 def _identity(directory: Path) -> object:

@@ -1,4 +1,9 @@
-"""The journal's SQLite database: schema, queries and corruption detection."""
+"""The journal's SQLite database: schema, queries and corruption detection.
+
+The table `held` has the node's claims, `facts` has named values, `downs` has the times at which the
+node was voted down, and `events` and `about` have the event history. The stored names are a
+released format: "buried" is `Contents.voted_down_incarnation`, and "trust" is a `QuarantineRecord`.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,9 @@ SCHEMA = 4  # stored in user_version; 0 means a new file
 EVENTS_KEPT = 10_000
 DOWNS_KEPT = 100
 AT_ONCE = 50  # rows per statement; SQLite compiles and caches a statement for each count
-LEVEL, VERSION = "trust: ", "trust, version: "  # key prefixes in `facts`, followed by a system name
+# Prefixes of names in the table `facts`.
+LEVEL = "trust: "  # followed by a system name
+VERSION = "trust, version: "  # followed by a system name
 FAILED = "failures of "  # followed by an alarm code
 TABLES = (
     "CREATE TABLE held (system TEXT, datum TEXT, phase INTEGER, down TEXT, config TEXT,"
@@ -221,8 +228,8 @@ class Store:
         (verdict,) = self._database.execute("PRAGMA quick_check(1)").fetchone()
         if verdict != "ok":
             raise ValueError(verdict)
-        named = "SELECT count(*) FROM sqlite_master WHERE name = 'about'"
-        (self._has_about,) = self._database.execute(named).fetchone()
+        count_about_tables = "SELECT count(*) FROM sqlite_master WHERE name = 'about'"
+        (self._has_about,) = self._database.execute(count_about_tables).fetchone()
         return self._load()
 
     def _create(self) -> None:
@@ -304,13 +311,13 @@ class Store:
         # Binding a value costs more than inserting a row, so common columns are bound only once.
         for columns, data in _by_columns(filter(None, held.values())):
             for at in range(0, len(data), AT_ONCE):
-                some = data[at : at + AT_ONCE]
+                batch = data[at : at + AT_ONCE]
                 self._database.execute(
                     "INSERT OR REPLACE INTO held (system, phase, down, config, members, datum)"
-                    f" SELECT ?, ?, ?, ?, ?, * FROM (VALUES {', '.join(['(?)'] * len(some))})",
-                    (*columns, *some),
+                    f" SELECT ?, ?, ?, ?, ?, * FROM (VALUES {', '.join(['(?)'] * len(batch))})",
+                    (*columns, *batch),
                 )
-        gone = [point for point, one in held.items() if one is None]
+        gone = [point for point, record in held.items() if record is None]
         self._database.executemany("DELETE FROM held WHERE system = ? AND datum = ?", gone)
 
     def remember(self, name: str, value: int | str) -> None:
@@ -380,14 +387,14 @@ class Store:
         """Return all events without decoding them, oldest first."""
         return self._event_rows("ORDER BY rowid")
 
-    def _events_by(self, which: str, *values: int) -> list[Event]:
-        return [row.event() for row in self._event_rows(which, *values)]
+    def _events_by(self, clause: str, *values: int) -> list[Event]:
+        return [row.event() for row in self._event_rows(clause, *values)]
 
-    def _event_rows(self, which: str, *values: int) -> Iterator[EventRow]:
+    def _event_rows(self, clause: str, *values: int) -> Iterator[EventRow]:
         about = "(SELECT fields FROM about WHERE event = events.rowid)" if self._has_about else "''"
         rows = self._database.execute(
             "SELECT CAST(time AS REAL), CAST(kind AS BLOB), CAST(text AS BLOB), rowid,"
-            f" CAST({about} AS BLOB) FROM events {which}",
+            f" CAST({about} AS BLOB) FROM events {clause}",
             values,
         )
         return map(EventRow._make, rows)
@@ -400,21 +407,23 @@ Change = Callable[[Store], None]
 
 
 def _failures(text: str) -> tuple[ProgramFailure, ...]:
-    return tuple(
-        ProgramFailure(
-            subject, state, error, tuple(about), tuple((use, tuple(words)) for use, words in runs)
-        )
-        for subject, state, error, about, runs in json.loads(text)
-    )
+    failures = []
+    for subject, state, error, about, stored_programs in json.loads(text):
+        names = tuple(about)
+        programs = tuple((use, tuple(words)) for use, words in stored_programs)
+        failures.append(ProgramFailure(subject, state, error, names, programs))
+    return tuple(failures)
 
 
 def _by_columns(records: Iterable[Held]) -> Iterator[tuple[tuple[object, ...], list[str]]]:
     """Yield each distinct system, phase, down, config and members, with its data points."""
     groups = defaultdict(list)
-    for one in records:
+    for record in records:
         # Most data points are their own only member, which is stored as NULL.
-        members = None if one.members == (one.datum,) else json.dumps(one.members)
-        groups[one.system, one.phase, one.down, one.config, members].append(one.datum)
+        members = None if record.members == (record.datum,) else json.dumps(record.members)
+        groups[record.system, record.phase, record.down, record.config, members].append(
+            record.datum
+        )
     for (system, phase, down, config, members), data in groups.items():
         yield (system, int(phase), _as_json(down), config, members), data
 
@@ -439,6 +448,7 @@ def _about(stored: bytes | None) -> EventDetails:
         return NOTHING
 
 
+# By schema version: the changes that bring it up to `SCHEMA`.
 UPGRADES: Mapping[int, Sequence[Change]] = {
     1: (Store._add_members,),
     2: (Store._add_members, Store._drop_grants),

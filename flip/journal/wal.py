@@ -13,9 +13,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-HEADER, FRAME = 32, 24  # bytes
+HEADER = 32  # bytes of the WAL's header
+FRAME = 24  # bytes of a frame's header, which one database page follows
 INDEX = 100  # bytes read from the WAL index
-VERSION = 3007000
+VERSION = 3007000  # of the WAL index format
 BIG_ENDIAN = 1  # bit of the magic number that gives the byte order of checksums
 
 Sums = tuple[int, int]
@@ -40,11 +41,14 @@ def index_of(database: Path) -> Index | None:
 
 
 def _parse_index(content: bytes) -> Index | None:
-    if len(content) == INDEX and content[:48] == content[48:96] and content[12]:
-        version, last, stored = (struct.unpack_from("=I", content, at)[0] for at in (0, 16, 96))
-        if version == VERSION:
-            return Index(last, stored, content[32:40])
-    return None
+    # The index begins with two copies of a 48-byte header, whose byte 12 says "initialized".
+    is_valid = len(content) == INDEX and content[:48] == content[48:96] and content[12]
+    if not is_valid:
+        return None
+    (version,) = struct.unpack_from("=I", content, 0)
+    (last,) = struct.unpack_from("=I", content, 16)
+    (stored,) = struct.unpack_from("=I", content, 96)
+    return Index(last, stored, salts=content[32:40]) if version == VERSION else None
 
 
 def dropped_frames(database: Path, before: Index | None, index: bytes | None = None) -> bool:
@@ -53,21 +57,29 @@ def dropped_frames(database: Path, before: Index | None, index: bytes | None = N
     :param before: the WAL index from before the database was opened.
     :param index: the first `INDEX` bytes of the present one; by default, `index_of` reads them.
     """
-    now = index_of(database) if index is None else _parse_index(index)
+    after = index_of(database) if index is None else _parse_index(index)
     try:
         with open(f"{database}-wal", "rb") as file:
             log = _Log(file.fileno())
+            # The former index shows committed frames that are neither recovered nor checkpointed.
             if before is not None and not _restarted_since(log.written):
-                known = now.last if now is not None and now.salts == before.salts else 0
-                if before.last > max(known, before.stored):
+                recovered = after.last if after is not None and after.salts == before.salts else 0
+                if before.last > max(recovered, before.stored):
                     return True
             # Without a readable index, it is unknown where SQLite stopped.
-            return log.size > 0 and now is not None and log.has_rest(now.last)
+            return log.size > 0 and after is not None and log.has_rest(after.last)
     except FileNotFoundError:
         return False
 
 
 class _Log:
+    """An open WAL file.
+
+    Its header has eight 4-byte words: magic number, version, page size, number of resets, two salts
+    and two checksums. A frame's header has six: page number, database size, the same salts, and the
+    checksums of the log so far. A reset changes the salts.
+    """
+
     def __init__(self, fd: int) -> None:
         self._fd = fd
         status = os.fstat(fd)
@@ -79,37 +91,39 @@ class _Log:
         """Return whether the WAL is damaged beyond the last frame that SQLite accepted."""
         if len(self._header) < HEADER:
             return True
-        magic, _, page, resets = struct.unpack_from(">4I", self._header)
+        magic, _, page_size, resets = struct.unpack_from(">4I", self._header)
         self._order = ">" if magic & BIG_ENDIAN else "<"
         sums = struct.unpack_from(">2I", self._header, 24)
         if self._add((0, 0), self._header[:24]) != sums:
             return True
-        length = FRAME + page
+        frame_size = FRAME + page_size
         if accepted:
-            at = HEADER + (accepted - 1) * length
-            sums = struct.unpack(">2I", os.pread(self._fd, 8, at + 16))
-        for at in range(HEADER + accepted * length, self.size, length):
-            if at + length > self.size:
+            offset = HEADER + (accepted - 1) * frame_size
+            sums = struct.unpack(">2I", os.pread(self._fd, 8, offset + 16))
+        for offset in range(HEADER + accepted * frame_size, self.size, frame_size):
+            if offset + frame_size > self.size:
                 return True
-            frame = os.pread(self._fd, FRAME, at)
+            frame = os.pread(self._fd, FRAME, offset)
+            # Whether each of the frame's salts equals the header's.
             salts = [frame[n : n + 4] == self._header[n + 8 : n + 12] for n in (8, 12)]
             if not any(salts) and resets:
                 continue  # predates a WAL reset, after which the file is overwritten from the start
             if not all(salts):
                 return True
             # An intact frame here belongs to a transaction that was never committed.
-            sums = self._add(sums, frame[:8] + os.pread(self._fd, page, at + FRAME))
+            sums = self._add(sums, frame[:8] + os.pread(self._fd, page_size, offset + FRAME))
             if sums != struct.unpack_from(">2I", frame, 16):
                 return True
         return False
 
     def _add(self, sums: Sums, data: bytes) -> Sums:
-        one, two = sums
+        """Continue SQLite's pair of checksums over `data`."""
+        sum0, sum1 = sums
         words = struct.unpack(f"{self._order}{len(data) // 4}I", data)
         for first, second in zip(words[::2], words[1::2], strict=True):
-            one = (one + first + two) & 0xFFFFFFFF
-            two = (two + second + one) & 0xFFFFFFFF
-        return one, two
+            sum0 = (sum0 + first + sum1) & 0xFFFFFFFF
+            sum1 = (sum1 + second + sum0) & 0xFFFFFFFF
+        return sum0, sum1
 
 
 def _restarted_since(written: float) -> bool:

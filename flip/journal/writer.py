@@ -1,4 +1,9 @@
-"""The journal's write path, including recovery from a disk that fails or hangs."""
+"""The journal's write path, including recovery from a disk that fails or hangs.
+
+Memory always has the current state, and the database follows it. A transaction that takes `OVERDUE`
+seconds is *overdue*: hooks stop waiting for it, and the database is marked as stale, so that the
+next run does not trust it. After `HUNG` more seconds it is *hung*, which is reported as an error.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +62,12 @@ class Background(NamedTuple):
 
 @dataclass
 class _Transaction:
-    """The write in progress."""
+    """The write in progress.
+
+    :ivar held: the records that it writes; None deletes one.
+    :ivar newest_event: the ID of the latest event that it includes.
+    :ivar rewrites: whether it reopens the database and replaces the entire state.
+    """
 
     changes: list[Change]
     held: Mapping[Point, Held | None]
@@ -103,8 +113,10 @@ class Writer:
         self._held: dict[Point, Held | None] = {}  # for the next transaction
         self._pending_events: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
         self._must_rewrite = False
-        self._opened = self._batching = False
-        self._tried = self._reported = float("-inf")
+        self._opened = False
+        self._batching = False
+        self._tried = float("-inf")  # when a write last failed
+        self._reported = float("-inf")  # when a persistent error was last reported
 
     def open(self) -> None:
         """Load `contents` and the events, and test whether the database is writable.
@@ -236,7 +248,8 @@ class Writer:
             return
         if self.error is not None and abs(self._now() - self._tried) < RETRY:
             return
-        self._transaction = transaction = self._take_pending()
+        transaction = self._take_pending()
+        self._transaction = transaction
         written = self._run(partial(self._commit, transaction))
         if not written.called and self._timers is not None:
             self._timers.start(OVERDUE, self._become_overdue)
