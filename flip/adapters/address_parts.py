@@ -1,4 +1,7 @@
-"""The address provider's parts as the `flip.holdings.address` package offered them."""
+"""The address provider's parts as the `flip.holdings.address` package offered them.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -169,6 +172,7 @@ def upkeep(
     )
     self._renewals = RenewalScheduler(clock, systems, managed, lifetimes, self)
 
+    # This instance attribute hides the class's `stop`, so that the scheduler stops too.
     def stop() -> None:
         self._renewals.stop()
         type(self).stop(self)

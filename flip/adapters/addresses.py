@@ -1,4 +1,7 @@
-"""The released interfaces of the address provider and its parts."""
+"""The released interfaces of the address provider and its parts.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +27,7 @@ from flip.config.values import System
 from flip.kernel.interface import AddAddress
 
 Callback = Callable[..., Any]
+# Builds a stand-in for a collaborator, from just the members that the current class uses.
 _bundle: Callback = SimpleNamespace
 
 
@@ -56,6 +60,8 @@ def service(
         host.stop()
         kernel.stop()
 
+    # The released service was built in two steps. Until the second, these instance attributes
+    # hide the methods that need a complete service; `complete` deletes them again.
     unstarted = {
         "switch": lambda config, systems: host.switch(systems),
         "switched": _ignore,
@@ -163,7 +169,7 @@ def switch_unmanaged_check(self: UnmanagedAddressCheck, systems: Any) -> None:
     """Apply a new configuration; the caller must call `evaluate` afterwards."""
     self._view.set_detected(systems)
     self._kernel.expect_vips(self._view.detected.vips)
-    self._suspected = {one for one in self._suspected if one.ip in self._view.detected.vips}
+    self._suspected = {vip for vip in self._suspected if vip.ip in self._view.detected.vips}
 
 
 def link_monitor(

@@ -1,4 +1,7 @@
-"""The released name and keywords of a topology's placement function."""
+"""The released name and keywords of a topology's placement function.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

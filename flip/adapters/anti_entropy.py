@@ -1,4 +1,7 @@
-"""The released `AntiEntropy`, which was given its interval instead of a configuration."""
+"""The released `AntiEntropy`, which was given its interval instead of a configuration.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +49,7 @@ def switch(self: Any, interval: float) -> None:
 
 
 def _source(interval: float) -> Any:
+    """Return a stand-in for a `ConfigSource`, with the only setting that `AntiEntropy` reads."""
     return SimpleNamespace(current=SimpleNamespace(gossip_interval=interval))
 
 

@@ -1,4 +1,7 @@
-"""The released alarms of the membership logger, and constants of the node's reports."""
+"""The released alarms of the membership logger, and constants of the node's reports.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -43,10 +46,13 @@ def _set(self: MembershipLogger, kind: str, text: str | None) -> bool:
     """Raise or clear the alarm of a kind; return whether it was active."""
     active = vars(self).setdefault("_alarm_kinds", set())
     was_active = kind in active
-    (active.discard if text is None else active.add)(kind)
+    if text is None:
+        active.discard(kind)
+    else:
+        active.add(kind)
     # The logger shares only the journal with its node's registry, which observes that journal.
-    owners = (getattr(one, "__self__", None) for one in self._journal._writer.observers)
-    if registry := next((one for one in owners if isinstance(one, AlarmRegistry)), None):
+    owners = (getattr(observer, "__self__", None) for observer in self._journal._writer.observers)
+    if registry := next((owner for owner in owners if isinstance(owner, AlarmRegistry)), None):
         registry.set(AlarmCode.UNCLASSIFIED, text, kind)
     elif text is not None:
         _log.critical("{text}", text=text)

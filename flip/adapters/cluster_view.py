@@ -1,4 +1,7 @@
-"""The released members of `ClusterView` that are now those of its `ConfigRanks`."""
+"""The released members of `ClusterView` that are now those of its `ConfigRanks`.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

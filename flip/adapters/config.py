@@ -1,4 +1,7 @@
-"""The released helpers of configuration validation."""
+"""The released helpers of configuration validation.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The released interface of `Eligibility`, in which an exclusion is identified by its message."""
+"""The released interface of `Eligibility`, in which an exclusion is identified by its message.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -52,24 +55,26 @@ def exclude(
     ailment: ExclusionCause = ExclusionCause.UNTOLD,
 ) -> None:
     """Become ineligible for `systems` (all if empty), for `seconds` or until `admit`."""
-    fitting = [one for one in ExclusionCause if one.state is standing]
-    if known := [one for one in fitting if one.message == cause]:
-        self.add(known[0], systems, seconds=seconds)
+    same_state = [candidate for candidate in ExclusionCause if candidate.state is standing]
+    if same_message := [candidate for candidate in same_state if candidate.message == cause]:
+        self.add(same_message[0], systems, seconds=seconds)
     else:
-        typed = ailment if ailment in fitting else max(fitting, default=ailment)
+        typed = ailment if ailment in same_state else max(same_state, default=ailment)
         self.add(typed, systems, cause, message=cause, seconds=seconds)
 
 
 def admit(self: Eligibility, cause: str | None = None, system: str | None = None) -> None:
     """Remove the exclusions that match a message and a system; None matches any."""
-    for one, message in list(self.exclusions.items()):
-        if cause in (None, message) and system in (None, one.system):
-            self.remove(one.cause, one.system, one.subject)
+    for exclusion, message in list(self.exclusions.items()):
+        if cause in (None, message) and system in (None, exclusion.system):
+            self.remove(exclusion.cause, exclusion.system, exclusion.subject)
 
 
 def excluded(self: Eligibility, cause: str, system: str) -> bool:
     """Return whether an exclusion with this message applies to a system."""
-    return any(one.system == system and text == cause for one, text in self.exclusions.items())
+    return any(
+        exclusion.system == system and text == cause for exclusion, text in self.exclusions.items()
+    )
 
 
 def unfit(self: Eligibility, system: str) -> set[str]:

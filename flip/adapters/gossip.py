@@ -1,4 +1,11 @@
-"""The released signatures of the membership protocol's parts."""
+"""Keeps the released constructors and methods of `flip.membership` working.
+
+flip itself calls nothing here. Each function runs as a method of the class that annotates its
+`self`: `send` as `SyncProtocol.send`, and the others as `__init__`. `flip.moved` calls it when the
+arguments fit only the released signature (see `SIGNATURES` in `flip.released`). The function then
+calls the same method with current arguments, so it does not recurse. Names and parameters must stay
+as they are.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +28,7 @@ from flip.wire.messages import SyncMessage
 
 
 class Arrival(NamedTuple):
-    """A datagram, and when it was read from the socket."""
+    """A datagram, and when it was read from the socket. flip itself no longer uses it."""
 
     at: float
     datagram: bytes
@@ -41,7 +48,10 @@ def exchange(
     heard_from: Callable[[str], None],
     acked: Callable[[str], None],
 ) -> None:
-    """Initialize an `Exchange` that never refuses an indirect probe because of its own load."""
+    """Initialize an `Exchange` that never refuses an indirect probe because of its own load.
+
+    The released constructor had no `keeps_up`, which reports that load.
+    """
     Exchange.__init__(
         self,
         clock,
@@ -58,7 +68,10 @@ def exchange(
 
 
 def health(self: Health) -> None:
-    """Initialize a `Health` on the host's monotonic clock."""
+    """Initialize a `Health` on the host's monotonic clock.
+
+    The released constructor took no clock.
+    """
     Health.__init__(self, time.monotonic)
 
 
@@ -70,7 +83,10 @@ def port(
     maxPacketSize: int = 8192,
     reactor: Any = None,
 ) -> None:
-    """Initialize a `GossipPort` with the keywords of Twisted's `Port`."""
+    """Initialize a `GossipPort` with the keywords of Twisted's `Port`.
+
+    The current constructor accepts the last three only as positional arguments.
+    """
     GossipPort.__init__(self, port, protocol, interface, maxPacketSize, reactor)
 
 
@@ -86,11 +102,29 @@ def reconciliation(
     *,
     failing: Callable[[], Collection[str]],
 ) -> None:
-    """Initialize an `AntiEntropy` whose interval does not depend on the node's health."""
-    parts = roster, quorum_tracker, Health(clock.seconds), digests
-    anti_entropy.init(self, clock, rng, *parts, interval, begin, failing=failing)
+    """Initialize an `AntiEntropy` whose interval does not depend on the node's health.
+
+    The class was released as `Reconciliation`, without a `Health`. It gets one of its own here,
+    which nothing else updates.
+    """
+    own_health = Health(clock.seconds)
+    # `anti_entropy.init` adapts a later released signature to the current one.
+    anti_entropy.init(
+        self,
+        clock,
+        rng,
+        roster,
+        quorum_tracker,
+        own_health,
+        digests,
+        interval,
+        begin,
+        failing=failing,
+    )
 
 
 def send(self: SyncProtocol, message: SyncMessage) -> None:
     """Send a message to the peer, or in the oldest protocol version if it is not known yet."""
-    SyncProtocol.send(self, self.peer[0] if self.peer else "", message)
+    # The current method takes the peer's ID first, to choose the protocol version.
+    peer_id = self.peer[0] if self.peer else ""
+    SyncProtocol.send(self, peer_id, message)

@@ -154,7 +154,7 @@ class Fitness(Eligibility):
 
     def _report(self) -> None:
         before = self._reported
-        self._reported = {one: self.state(one) for one in self.ineligible}
+        self._reported = {system: self.state(system) for system in self.ineligible}
         for system, state in before.items():
             if state >= EligibilityState.FAILING > self.state(system):
                 self._recovered(system, state)

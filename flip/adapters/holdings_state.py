@@ -1,4 +1,7 @@
-"""The released signatures of the values, views and stores in `flip.holdings`."""
+"""The released signatures of the values, views and stores in `flip.holdings`.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -68,6 +71,7 @@ class Rivals(RivalClaims):
     def __new__(
         cls, contested: bool, blocked: bool, served: bool, outranked: bool, outranking: bool
     ) -> Self:
+        # The values of the two fields that `RivalClaims` has gained since the release.
         later = not contested, not contested
         return tuple.__new__(cls, (contested, blocked, served, outranked, outranking, *later))
 

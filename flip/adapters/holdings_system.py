@@ -42,7 +42,7 @@ class _Table(ResourceTable):
     def equip(self, me: str, event: str, hook: Hook | None) -> None:
         """Supply the node ID and a hook, which a `Book` is not given."""
         self._me = me
-        others = {name: one for name, one in self.hooks.items() if name != event}
+        others = {name: kept for name, kept in self.hooks.items() if name != event}
         self.hooks = others if hook is None else others | {event: hook}
 
 
@@ -310,10 +310,13 @@ class SystemKeeper(SystemReconciler):
     def plan(self, owners: Mapping[str, str], wanted: frozenset[str]) -> None:
         """Apply a new placement: the intended owners, and what this node should hold."""
         before = self.owners
-        mine = self.wanted ^ wanted
-        self.placement.owners, self.placement.wanted = dict(owners), wanted
+        toggled = self.wanted ^ wanted
+        self.placement.owners = dict(owners)
+        self.placement.wanted = wanted
         data = self.system.data
-        self.mark([one for one in data if one in mine or before.get(one) != owners.get(one)])
+        self.mark(
+            [datum for datum in data if datum in toggled or before.get(datum) != owners.get(datum)]
+        )
 
     def consider(self) -> None:
         """Decide on the next batch of marked data points."""
@@ -331,7 +334,8 @@ class SystemKeeper(SystemReconciler):
         self._report_dropped()
 
     def _refresh(self) -> None:
-        self.acting, self.has_quorum = self._is_acting(), self._in_touch()
+        self.acting = self._is_acting()
+        self.has_quorum = self._in_touch()
         self._releases = self.released
 
     def _drop(self, datum: str, holding: Holding) -> None:

@@ -1,4 +1,7 @@
-"""The released way to delete one record."""
+"""The released way to delete one record.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

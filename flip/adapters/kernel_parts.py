@@ -1,4 +1,7 @@
-"""The released signatures of the parts that change addresses and send frames."""
+"""The released signatures of the parts that change addresses and send frames.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The guard's interface in d5be8e7, whose lock recorded time limits but no process IDs."""
+"""The guard's interface in d5be8e7, whose lock recorded time limits but no process IDs.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +87,7 @@ def launch(
 
 def time_limits(left: Mapping[Point, OrphanedHook] | None) -> dict[Point, float] | None:
     """Convert the result of `TakeoverLock.take` to its released form."""
-    return None if left is None else {point: one.until for point, one in left.items()}
+    return None if left is None else {point: hook.until for point, hook in left.items()}
 
 
 class FileTurn(GuardLock):

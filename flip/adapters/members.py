@@ -1,6 +1,8 @@
 """Released members of classes that are now attributes of their instances.
 
 An instance's attribute takes precedence, so only access through the class arrives here.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The released signatures in `flip.membership`."""
+"""The released signatures in `flip.membership`.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +61,7 @@ def switch_detector(
 
 
 def _settings(interval: float, per_interval: int, timeout: float) -> Any:
+    """Return a stand-in for a `ConfigSource`, with the settings that `Detector` reads."""
     return SimpleNamespace(
         current=SimpleNamespace(
             gossip_interval=interval, ping_per_interval=per_interval, ping_timeout=timeout

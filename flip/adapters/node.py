@@ -1,4 +1,7 @@
-"""The released `Node`, whose prober was optional, and its control commands without `reload`."""
+"""The released `Node`, whose prober was optional, and its control commands without `reload`.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -70,6 +73,6 @@ class _NoChecks:
 
 def commands_without_reload(running: Any) -> Mapping[str, Callable[..., object]]:
     """Return the control commands by name, except for `reload`."""
-    found = commands(running, Deferred)
-    del found["reload"]
-    return found
+    by_name = commands(running, Deferred)
+    del by_name["reload"]
+    return by_name

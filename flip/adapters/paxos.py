@@ -1,4 +1,7 @@
-"""The released constructors of the Paxos roles, which took one function for each need."""
+"""The released constructors of the Paxos roles, which took one function for each need.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

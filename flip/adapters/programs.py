@@ -1,4 +1,7 @@
-"""The released ways to watch a process and to describe a hook failure."""
+"""The released ways to watch a process and to describe a hook failure.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

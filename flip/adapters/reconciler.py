@@ -1,4 +1,13 @@
-"""The released signatures in `flip.reconciler`."""
+"""Keeps the released constructors and `switch` methods of `flip.reconciler` working.
+
+flip itself calls nothing here. Each function runs as a method of a current class, which is why it
+takes `self` and may set private attributes. `flip.moved` attaches them, as listed in
+`flip.released`; names and parameters must stay as they are.
+
+An `init_` function is called when a constructor's arguments fit only the released signature. It
+calls the constructor again with current arguments, so it does not recurse. A `switch_` function
+stands for a method that the class no longer needs, because it now reads its settings at each use.
+"""
 
 from __future__ import annotations
 
@@ -26,20 +35,28 @@ def init_hook_queue(
     limit: int,
     patience: float | None = None,
 ) -> None:
-    """Initialize a `HookQueue` with constant limits."""
+    """Initialize a `HookQueue` from constant limits; it now takes functions that return them.
+
+    :param limit: how many hooks may run at once.
+    :param patience: the seconds after which a running hook counts as stuck; None for never.
+    """
     HookQueue.__init__(
         self, clock, scheduler, concurrency=lambda: limit, stuck_after=lambda: patience
     )
 
 
 def switch_hook_queue(self: Any, limit: int, patience: float | None) -> None:
-    """Apply new limits, starting with the next hook."""
+    """Implement `HookQueue.switch`: apply new limits, starting with the next hook.
+
+    This replaces the two functions that the constructor stored; see `init_hook_queue`.
+    """
     self._concurrency = lambda: limit
     self._stuck_after = lambda: patience
 
 
 def switch_guard_supervisor(self: Any, config: Config) -> None:
-    """Apply a new configuration, after the reconciler has."""
+    """Implement `GuardSupervisor.switch`: apply a new configuration, after the reconciler has."""
+    # The supervisor reads `_config.current`, and the `current` of a `Config` is itself.
     self._config = config
     self.refresh()
 
@@ -58,7 +75,7 @@ def init_system(
     runner: Runner,
     verify_runner: Runner,
 ) -> None:
-    """Initialize a `SystemReconciler` from positional arguments."""
+    """Initialize a `SystemReconciler`, whose last six arguments are now keyword-only."""
     SystemReconciler.__init__(
         self,
         resource_table,

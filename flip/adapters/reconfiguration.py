@@ -1,4 +1,7 @@
-"""The released names and signatures of `flip.reconfiguration`."""
+"""The released names and signatures of `flip.reconfiguration`.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ async def unservable(self: Configurable, revision: Revision) -> tuple[Unservable
 
 def unusable_interfaces(host: HostAccess, before: Config, after: Config) -> list[Unservable]:
     """Return the data points that depend on an interface which is missing or unusable."""
-    return [Unservable(*one[:3]) for one in interface_faults(host, before, after)]
+    return [Unservable(*fault[:3]) for fault in interface_faults(host, before, after)]
 
 
 def decisive_checks(before: Config, after: Config) -> list[str]:

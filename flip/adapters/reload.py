@@ -1,4 +1,7 @@
-"""The released methods that relate a node's file to the committed revisions."""
+"""The released methods that relate a node's file to the committed revisions.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 

@@ -21,4 +21,4 @@ def _check(keyword: str, value: Any, asked: Any, schema: Schema) -> bool:
     return conforms(value, alone)
 
 
-CHECKS: Mapping[str, Check] = {one: partial(_check, one) for one in _KEYWORDS.split()}
+CHECKS: Mapping[str, Check] = {keyword: partial(_check, keyword) for keyword in _KEYWORDS.split()}

@@ -43,14 +43,15 @@ def removal(ip: Tool, address: Address, interface: str, promoted: bool) -> list[
     if promoted:
         return [delete]
     subnet = ip.run("-o", "-4", "addr", "show", "dev", interface, "to", str(address.network))
+    # In each line, word 1 is the interface and word 3 the address with its prefix length.
     lines = [line.split() for line in subnet.splitlines()]
     if any(words[3] == str(address) and "secondary" in words for words in lines):
         return [delete]
     # Only those with the same prefix length are deleted with it.
     length = f"/{address.network.prefixlen}"
     secondaries = [words for words in lines if "secondary" in words and words[3].endswith(length)]
-    there = {words[3] for words in lines}
-    twinless = [words for words in secondaries if _twin(words) not in there]
+    present = {words[3] for words in lines}
+    twinless = [words for words in secondaries if _twin(words) not in present]
     return [*_twins("add", twinless), delete, *_added(secondaries), *_twins("del", twinless)]
 
 

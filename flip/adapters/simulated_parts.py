@@ -1,4 +1,7 @@
-"""The parts of a simulated world, as d5be8e7 and 8b399aa offered them."""
+"""The parts of a simulated world, as d5be8e7 and 8b399aa offered them.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +52,9 @@ from flip.wire.messages import ConsensusResponse
 T = TypeVar("T")
 Configure = Callable[[Mapping[str, Any]], Config]
 
-CAN_HAPPEN, CANNOT_HAPPEN = True, False  # whether a fault exists outside tests of the invariants
+# Whether a fault exists outside tests of the invariants.
+CAN_HAPPEN = True
+CANNOT_HAPPEN = False
 
 # These have no effect.
 KEY = b"k" * 32  # each simulated node derives its keys from its configuration
@@ -71,6 +76,7 @@ def hook_ended(self: World, machine: Machine, call: HookCall, good: bool) -> Non
 
 
 def _subscriber(kind: type[T], callbacks: Iterable[object]) -> T | None:
+    """Return the first object of a class whose bound method is among `callbacks`."""
     owners = (getattr(callback, "__self__", None) for callback in callbacks)
     return next((owner for owner in owners if isinstance(owner, kind)), None)
 
@@ -87,13 +93,14 @@ def add_observer(self: Observers[Machine], observer: WorldObserver) -> None:
 
 def _invariant(kind: type[T], world: World, callbacks: Iterable[object]) -> T:
     """Return one of a world's invariants; add them all if the world has not started."""
-    if (found := _subscriber(kind, callbacks)) is not None:
-        return found
+    if (subscriber := _subscriber(kind, callbacks)) is not None:
+        return subscriber
     if "invariants" not in vars(world):
         if world.now or any(machine.node for machine in world.machines.values()):
             raise ValueError("the world has run without invariants; create it with checked=True")
         vars(world)["invariants"] = Invariants(world)
-    return next(one for one in vars(vars(world)["invariants"]).values() if isinstance(one, kind))
+    invariants = vars(world)["invariants"]
+    return next(part for part in vars(invariants).values() if isinstance(part, kind))
 
 
 def init_rest(self: Convergence, world: World) -> None:
@@ -140,7 +147,7 @@ segment = property(Segment)
 
 
 def _machine(placement: Placement) -> Machine:
-    return next(one for one in placement._stack._watchers if isinstance(one, Machine))
+    return next(watcher for watcher in placement._stack._watchers if isinstance(watcher, Machine))
 
 
 def assigned(self: Placement, address: Address, assigned: Assigned) -> None:
@@ -160,7 +167,7 @@ def link_changed(self: Placement, name: str, link: Link | None) -> None:
 
 def guard_of(*args: Any, **kwargs: Any) -> RemoteGuard | None:
     """Return a machine's guard, given `config` and `reactor`, or `reactor` and `runner`."""
-    if "config" in kwargs or any(isinstance(one, Config) for one in args):
+    if "config" in kwargs or any(isinstance(argument, Config) for argument in args):
         return _guard_for(*args, **kwargs)
     return assembly.guard_of(*args, **kwargs)
 
@@ -323,7 +330,7 @@ class SimulatedFile:
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters of exclusive systems must not change yet."""
-        return tuple(str(one.problem) for one in self._voters(self._config(revision)))
+        return tuple(str(issue.problem) for issue in self._voters(self._config(revision)))
 
     async def follow(self, revision: Revision) -> None:
         """Switch to a revision."""

@@ -1,4 +1,7 @@
-"""The released members of simulated machines, faults and observers."""
+"""The released members of simulated machines, faults and observers.
+
+A function that takes `self` runs as a method of a current class; see `flip.adapters`.
+"""
 
 from __future__ import annotations
 
@@ -32,15 +35,15 @@ def _alias_overrides(cls: type) -> None:
     An alias in the base class would not do: the simulator would never call an override with the
     released name, and a call by that name would skip the overrides with the current one.
     """
-    own = vars(cls)
-    if isfunction(step := own.get("stepped")) and not _takes_world(step):
+    defined = vars(cls)
+    if isfunction(step := defined.get("stepped")) and not _takes_world(step):
         cls.stepped = stepped(step)  # type: ignore[attr-defined]
     for released, current in OVERRIDES.items():
-        if released in own and current not in own:
-            setattr(cls, current, own[released])
-        elif current in own and released not in own:
+        if released in defined and current not in defined:
+            setattr(cls, current, defined[released])
+        elif current in defined and released not in defined:
             wrap = released == "standing_changed"
-            setattr(cls, released, _with_standing(own[current]) if wrap else own[current])
+            setattr(cls, released, _with_standing(defined[current]) if wrap else defined[current])
 
 
 def _with_standing(method: Callable[..., None]) -> Callable[..., None]:
@@ -53,7 +56,9 @@ def _with_standing(method: Callable[..., None]) -> Callable[..., None]:
 def _takes_world(method: Callable[..., None]) -> bool:
     """Return whether a `stepped` method expects the world, as in d5be8e7, instead of the time."""
     parameters = signature(method).parameters.values()
-    return any("world" in f"{one.name} {one.annotation}".lower() for one in parameters)
+    return any(
+        "world" in f"{parameter.name} {parameter.annotation}".lower() for parameter in parameters
+    )
 
 
 def stepped(current: Callable[..., None]) -> Callable[..., None]:
@@ -62,7 +67,7 @@ def stepped(current: Callable[..., None]) -> Callable[..., None]:
     def stepped(*args: Any, **kwargs: Any) -> None:
         if "world" in kwargs:
             kwargs["now"] = kwargs.pop("world").now
-        current(args[0], *(getattr(one, "now", one) for one in args[1:]), **kwargs)
+        current(args[0], *(getattr(argument, "now", argument) for argument in args[1:]), **kwargs)
 
     stepped.__doc__ = current.__doc__
     vars(stepped)["current"] = current
@@ -81,9 +86,11 @@ def observe(current: Callable[[World, WorldObserver], None]) -> Callable[..., No
 
     def observe(self: World, observer: WorldObserver) -> None:
         callbacks = self.observers.stepped
-        known = len(callbacks)
+        former_count = len(callbacks)
         current(self, observer)
-        callbacks[known:] = [step_callback(one, self) for one in callbacks[known:]]
+        callbacks[former_count:] = [
+            step_callback(callback, self) for callback in callbacks[former_count:]
+        ]
 
     observe.__doc__ = current.__doc__
     return observe
@@ -97,14 +104,18 @@ def init_world(current: Callable[..., None]) -> Callable[..., None]:
         if checked is not None:
             from flip.simulation.invariants import Invariants
 
-            own = {event: list(callbacks) for event, callbacks in vars(self.observers).items()}
+            former_observers = {
+                event: list(callbacks) for event, callbacks in vars(self.observers).items()
+            }
             vars(self)["invariants"] = Invariants(self)
             if not checked:
-                vars(self.observers).update(own)
+                vars(self.observers).update(former_observers)
 
-    known = signature(current)
+    current_signature = signature(current)
     option = Parameter("checked", Parameter.KEYWORD_ONLY, default=None)
-    vars(init)["__signature__"] = known.replace(parameters=[*known.parameters.values(), option])
+    vars(init)["__signature__"] = current_signature.replace(
+        parameters=[*current_signature.parameters.values(), option]
+    )
     return init
 
 
@@ -125,8 +136,11 @@ def init_placement(current: Callable[..., None]) -> Callable[..., None]:
         machine.placement = self
 
     def init(*args: Any, **kwargs: Any) -> None:
-        has_machine = "machine" in kwargs or any(hasattr(one, "stack") for one in args[1:2])
-        (released if has_machine else current)(*args, **kwargs)
+        has_machine = "machine" in kwargs or any(
+            hasattr(argument, "stack") for argument in args[1:2]
+        )
+        initialize = released if has_machine else current
+        initialize(*args, **kwargs)
 
     return init
 
