@@ -29,6 +29,10 @@ One JSON file, usually `/etc/flip/flip.json`, describes the whole cluster, and a
 same one. It can have comments (`//`, `#`, `/* */`) and trailing commas, in UTF-8 or UTF-16, up to
 64 MiB and 64 levels of nesting.
 
+The file lists *servers*, each of which runs one flip *node*, and *systems*. A system is roughly a
+`vrrp_instance`: a set of *data points*, such as VIPs, with rules for which node *owns* each of
+them. [Concepts](../start/concepts.md#glossary) defines the other terms.
+
 - **Durations** are in milliseconds, up to one day.
 - **Paths** are relative to the file's directory. `hook_dir`, `state_dir` and `control` expand `~/`
   and `{id}`.
@@ -54,8 +58,8 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ("Top-level settings", "", TOP),
     (
         "witness",
-        "A reachable witness gives quorum to exactly half of the servers; see"
-        " [Two nodes](../guides/two-nodes.md).",
+        "If a node reaches exactly half of the servers, itself included, it has quorum as long"
+        " as its witness answers; see [Two nodes](../guides/two-nodes.md).",
         WITNESS,
     ),
     (
@@ -70,8 +74,9 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ),
     (
         "cluster",
-        "`cluster.config` is an object with defaults for the `config` of every system, merged key"
-        " by key. `cluster.system` maps each system name to the settings below.",
+        "`cluster.system` maps each system name to the settings below. `cluster.config` is an"
+        " object with defaults for the `config` of every system; a system overrides them key by"
+        " key.",
         SYSTEM,
     ),
     (
@@ -82,8 +87,10 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ),
     (
         "data",
-        "A data point is a string, an object with these settings, or a list of strings: a"
-        " [group](../guides/placement.md#groups) that is named after its first member.",
+        "Each entry of a system's `data` is a data point, the unit of failover. Write it as a"
+        " string, such as a VIP, or as an object with the settings below. A list of strings is a"
+        " [group](../guides/placement.md#groups), whose members move together and which is named"
+        " after the first one.",
         POINT,
     ),
     (
@@ -94,11 +101,12 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ),
     (
         "addresses",
-        'These settings go in the `config` of a system with `"provider": "address"`. A data point'
-        " can override `interface`, `prefix`, `label` and `virtual_mac` in its own `config`, and a"
-        " server all but `kernel_lease`, `wait_for_lease` and `virtual_mac`. Any other key is an"
-        " error, except in `cluster.config` and a server's `config`."
-        " [Virtual IPs](../guides/virtual-ips.md) explains the trade-offs.",
+        'These settings go in the `config` of a system with `"provider": "address"`. A data'
+        " point can override `interface`, `prefix`, `label` and `virtual_mac` in its own"
+        " `config`. A server can override every setting except `kernel_lease`, `wait_for_lease`"
+        " and `virtual_mac`. Other keys are errors, except in `cluster.config` and a server's"
+        " `config`, which also apply to systems with hooks. [Virtual"
+        " IPs](../guides/virtual-ips.md) explains the trade-offs.",
         CONFIG,
     ),
 )
@@ -106,18 +114,20 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
 RULES = """\
 ## Errors and warnings
 
-`flip check` reports all errors at once. They prevent a start, unless the node has a committed
-revision and only cluster-wide settings are wrong. Besides invalid values, these are errors:
+`flip check` reports all errors at once. A node does not start with errors in its file. The
+exception is a node that has stored the cluster's committed configuration: it starts if only
+cluster-wide settings are wrong. Besides invalid values, these are errors:
 
 | scope | errors |
 |---|---|
 | file | an unknown setting; a duplicate key in an object |
 | servers | a listed system that does not exist; an address that is valid on only one link or \
 host; two servers with the same address and port |
-| systems | a system that no server lists; a string that occurs twice in `data`, in any form; a \
-preferred server that does not list the system |
+| systems | a system that no server lists; a string that occurs twice in `data`, also within \
+groups; a preferred server that does not list the system |
 | hooks | a hook that cannot be found or executed, in a system that this server lists |
-| address provider | only one of `alive` and `down`; hook limits without hooks or units; \
+| address provider | only one of `alive` and `down`; `hook_timeout` or `hook_concurrency` without \
+hooks or units; \
 a data point that is not an IP address; a duplicate \
 address |
 | exclusive systems | the type `replicate`; `"on_isolation": "hold"`; a `quorum` that is not a \
@@ -126,8 +136,8 @@ without `voters` |
 
 flip warns about:
 
-- a quorum that is not a majority, or is lost with one node;
-- a key that is published, world-readable or under 16 characters;
+- a quorum that is not a majority, or is lost when one node fails;
+- a key that is a known example or placeholder, world-readable or under 16 characters;
 - a witness that has no tie to break, or could give quorum to both halves;
 - an even number of voters;
 - a missing interface;
@@ -139,13 +149,13 @@ flip warns about:
   a VIP that occurs twice, is a server's address or the target of a check or witness, or is a
   network, broadcast, multicast or loopback address;
 - names that look identical;
-- an ineffective health check;
-- a role check without `standby`, or beside `failback` or `"all_unfit": "release"`;
+- a health check that always fails, or that a hung service passes;
+- a role check without `standby`, or combined with `failback` or `"all_unfit": "release"`;
 - a variable in a path, which flip does not expand;
 - a variable in an argument, which only a shell would expand;
 - a locale that changes the encoding of data points;
 - a `hook_timeout` under 100 ms per hook;
-- more `prefer` entries than a server's share;
+- more data points that `prefer` a server than its fair share;
 - a `ping_timeout` under 60 ms;
 - a lease too short for the number of addresses;
 - a `max_packet` too small for the system names;

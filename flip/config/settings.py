@@ -56,8 +56,8 @@ WITNESS = (
             "description": f"a list of 1 to {MOST_WITNESSES} unique IP addresses",
         },
         REQUIRED,
-        "A reply from any of them is sufficient. Requires CAP_NET_RAW or"
-        " `net.ipv4.ping_group_range`.",
+        "The addresses to ping, such as the gateway. A reply from any of them is sufficient."
+        " Requires CAP_NET_RAW or `net.ipv4.ping_group_range`.",
     ),
     Setting(
         "interval",
@@ -70,7 +70,7 @@ WITNESS = (
         "timeout",
         milliseconds(100),
         None,
-        "How long a reply counts; at least twice `interval`.",
+        "How long the witness counts as reachable after a reply; at least twice `interval`.",
         "twice `ping_timeout`, at least twice `interval`",
     ),
 )
@@ -80,37 +80,39 @@ TOP = (
         "id",
         ID,
         None,
-        "This node's entry in `servers`; `--id` and `FLIP_ID` override it. Otherwise exactly one"
-        " server must match the host's name, with or without its domain, or its addresses.",
+        "The entry of `servers` that this node runs as. `--id` and `FLIP_ID` override it. If"
+        " none of the three is set, exactly one server must match this host: its ID is the host"
+        " name, with or without the domain, or its `ip` is a local address.",
         "the server that matches this host",
     ),
     Setting(
         "quorum",
         whole(1, 65535),
         None,
-        "The failure votes that mark a node down, and the nodes (itself included) that a node"
-        " must reach to acquire resources.",
+        "How many nodes must vote against a node to mark it down. A node must also reach this"
+        " many nodes, itself included, to acquire resources. The default is a majority.",
         "`len(servers) // 2 + 1`",
     ),
     Setting(
         "gossip_interval",
         milliseconds(10),
         1000,
-        "The time between rounds of probes.",
+        "The time between rounds of probes, with which nodes test that their peers are alive.",
     ),
     Setting(
         "key",
         KEYS,
         REQUIRED,
-        "The cluster key: the output of `flip keygen`, or a passphrase. In a list, the first key"
-        " encrypts and all decrypt.",
+        "The shared secret that encrypts cluster traffic: the output of `flip keygen`, or a"
+        " passphrase. With a list, a node sends with the first key and accepts all of them.",
         "**required** without `key_file`",
     ),
     Setting(
         "key_file",
         PATH,
         None,
-        "Replaces `key` with a file of up to 64 KiB, with one key per line.",
+        "A file to read the keys from, instead of `key`. It has one key per line, and at most"
+        " 64 KiB.",
         "none",
     ),
     Setting("ping_per_interval", whole(1, 1000), 3, "The number of peers probed per round."),
@@ -118,7 +120,7 @@ TOP = (
         "ping_timeout",
         milliseconds(10),
         1500,
-        "How long a peer has to answer before this node votes against it.",
+        "How long a peer has to answer before this node votes that it is down.",
     ),
     Setting("log_level", one_of(*LEVELS), "info", "The minimum severity of logged messages."),
     Setting(
@@ -131,26 +133,30 @@ TOP = (
         "config_version",
         whole(0, 2**53),
         0,
-        "While nodes run different files, only those with the highest version acquire resources.",
+        "Ranks the files while nodes run different ones: the nodes with the highest version"
+        " decide the placement, and the others are"
+        " [outdated](../operations/reconfiguration.md#outdated-nodes).",
     ),
     Setting(
         "max_packet",
         whole(512, 8192),
         1232,
-        "The maximum datagram size, in bytes.",
+        "The maximum size of a UDP datagram between nodes, in bytes.",
     ),
     Setting(
         "bind",
         ADDRESS,
         None,
-        "The local address, for use behind NAT.",
+        "The local address for cluster traffic. Set it if the server's `ip` is not an address"
+        " of this host, as behind NAT.",
         "the server's `ip`",
     ),
     Setting(
         "hook_dir",
         PATH,
         None,
-        "Searched for hooks after this file's directory.",
+        "A directory in which flip looks for programs: after this file's directory, and before"
+        " `PATH`.",
         "none",
     ),
     Setting(
@@ -172,7 +178,8 @@ TOP = (
         "control",
         PATH,
         None,
-        "The control socket; at most 100 bytes.",
+        "The UNIX socket through which `flip` commands reach the node. Its path can have at"
+        " most 100 bytes.",
         "`/run/flip/{id}.sock` for root; otherwise `$XDG_RUNTIME_DIR/flip/{id}.sock`, or"
         " `control.sock` in the state directory if `XDG_RUNTIME_DIR` is not set",
     ),
@@ -180,7 +187,8 @@ TOP = (
         "witness",
         structure('an object with "ping"', WITNESS),
         None,
-        "A [tiebreaker](#witness). Not allowed with exclusive systems.",
+        "Addresses outside the cluster that [break a tie](#witness), such as between two nodes."
+        " Not allowed with exclusive systems.",
         "none",
     ),
     Setting(
@@ -193,14 +201,15 @@ TOP = (
         "watchdog_device",
         DEVICE,
         None,
-        "The device for `fence`. A change applies when it is next armed.",
+        "The watchdog device that resets this host for systems with `fence`. A change applies"
+        " when flip next arms the device.",
         "`$FLIP_WATCHDOG_DEVICE`, or `/dev/watchdog`",
     ),
     Setting(
         "http",
         structure("an object with the HTTP settings", HTTP),
         None,
-        "Enables the [HTTP API](#http), even if empty.",
+        "Enables the [HTTP API](#http). Write `{}` to use its defaults.",
         "none",
     ),
     Setting(
@@ -213,7 +222,8 @@ TOP = (
         "cluster",
         {},
         None,
-        "The [systems](#cluster).",
+        "The [systems](#cluster): what the cluster keeps available. A file that is only used to"
+        " join a running cluster omits it.",
         "**required**, except to join",
     ),
 )
@@ -225,7 +235,8 @@ SERVER = (
         "systems",
         SYSTEMS,
         (),
-        "The systems that the node can serve. An arbiter has none.",
+        "The systems that the node can serve. A server without any is an arbiter, which only"
+        " votes.",
         "`[]`",
     ),
     Setting("system", SYSTEMS, None, "An alias of `systems`.", "-"),
@@ -233,7 +244,8 @@ SERVER = (
         "priority",
         {"type": "number", "minimum": -(2**53), "maximum": 2**53, "description": "a number"},
         None,
-        "The position in the placement order: lowest first, then by ID.",
+        "The server's rank as an owner. **The lowest number comes first**, unlike in"
+        " keepalived. Equal priorities are ordered by ID.",
         "last",
     ),
     Setting(
@@ -244,13 +256,15 @@ SERVER = (
             " system, remove the system from its list)",
         },
         1,
-        "The server's relative share of each `shard` system.",
+        "The server's relative share of the data points of each `shard` system. It is unrelated"
+        " to keepalived's `weight`; see a check's `penalty` for that.",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Overrides every system's `config` on this server, but not a data point's.",
+        "Overrides keys of every system's `config` on this server, such as `interface`. A data"
+        " point's own `config` still takes precedence.",
         "`{}`",
     ),
     Setting(
@@ -262,7 +276,8 @@ SERVER = (
             "description": "an object with one object of parameters per system name",
         },
         None,
-        "Overrides the server's `config`, by system name.",
+        "Like `config`, but for single systems, by system name. It takes precedence over the"
+        " server's `config`.",
         "`{}`",
     ),
 )

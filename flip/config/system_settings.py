@@ -36,21 +36,22 @@ POINT = (
         "members",
         MEMBERS,
         None,
-        "The group's resources, in start order.",
+        "The resources that move together as this data point, in start order.",
         "the `id`",
     ),
     Setting(
         "prefer",
         ID,
         None,
-        "The owner whenever it is eligible; `shard` only.",
+        "The server that owns the data point whenever it is eligible. Allowed only in a `shard`"
+        " system.",
         "none (automatic placement)",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Overrides the system's `config`.",
+        "Overrides keys of the system's `config` for this data point.",
         "`{}`",
     ),
 )
@@ -70,14 +71,14 @@ SYSTEM = (
         "alive",
         HOOK,
         None,
-        "Activates a data point.",
+        "The hook that starts a data point when this node acquires it.",
         "**required** without `provider` or `units`",
     ),
     Setting(
         "down",
         HOOK,
         None,
-        "Deactivates a data point.",
+        "The hook that stops a data point when this node releases it.",
         "**required** without `provider` or `units`",
     ),
     Setting(
@@ -92,21 +93,24 @@ SYSTEM = (
         "provider",
         one_of(*PROVIDERS),
         None,
-        "Manages the data points as [VIPs](#addresses), added after any `units` or `alive` hook.",
+        "With `address`, the data points are [VIPs](#addresses), which flip adds and removes"
+        " itself. If the system also has `units` or an `alive` hook, flip starts those first.",
         "none",
     ),
     Setting(
         "type",
         one_of(*TYPES),
         REQUIRED,
-        "`shard` spreads the data points, `failover` puts all on the first eligible node, and"
-        " `replicate` on every one. The others are aliases.",
+        "`failover` puts all data points on the first eligible node, `shard` spreads them over"
+        " the eligible nodes, and `replicate` puts all on every eligible node. `sharded` and"
+        " `replicated` are aliases.",
     ),
     Setting(
         "config",
         OBJECT,
         None,
-        "Parameters for the hooks or provider; at most 100,000 bytes when merged.",
+        "Parameters for the hooks, or the [settings of the VIPs](#addresses). With all defaults"
+        " and overrides, they can have at most 100,000 bytes of JSON.",
         "`{}`",
     ),
     Setting(
@@ -125,95 +129,108 @@ SYSTEM = (
             "description": "a non-empty list of unique server IDs",
         },
         None,
-        "The servers that come first in this system. Not allowed with `replicate`.",
+        "The servers that this system prefers as owners, best first. The others follow by"
+        " `priority`. Not allowed with `replicate`.",
         "the order of `priority`",
     ),
     Setting(
         "delay",
         milliseconds(0),
         50,
-        "The wait before rebalancing after a node starts or returns.",
+        "How long flip waits before it moves resources to a node that has started or returned."
+        " It does not delay a failover.",
     ),
     Setting(
         "hook_timeout",
         milliseconds(10),
         None,
-        "A hook's [time limit](../guides/hooks.md#hook-failures-and-timeouts). For `units`, the"
-        " time that a lease allows for a stop.",
+        "A hook's [time limit](../guides/hooks.md#hook-failures-and-timeouts). With `units`,"
+        " systemd's timeouts apply instead, and this is only the time that an exclusive system's"
+        " lease reserves for stopping them.",
         f"`10000`; `{EXCLUSIVE_HOOK_TIMEOUT}` in an exclusive system without `units` or `fence`",
     ),
     Setting(
         "hook_concurrency",
         whole(1, 1000),
         4,
-        "How many hooks run at once on a node.",
+        "How many of this system's hooks run at once on a node.",
     ),
     Setting(
         "remove_on_start",
         FLAG,
         True,
-        "Runs `down` at startup for everything assigned elsewhere; if false, only for what the"
-        " node held. Always true in exclusive systems and after state loss.",
+        "Whether a starting node runs `down` for every data point that is assigned to a"
+        " different node. If false, it does so only for those that it held before. It always"
+        " cleans up everything in an exclusive system, or if it has lost its state.",
     ),
     Setting(
         "on_isolation",
         one_of("hold", "release"),
         None,
-        "What a node without quorum does with its resources. `hold` risks split brain.",
+        "Whether a node that loses quorum keeps its resources or releases them. With `hold`,"
+        " both sides of a network partition can serve a resource (split brain).",
         "`hold`; an exclusive system always releases",
     ),
     Setting(
         "alive_attempts",
         whole(1, 1000),
         3,
-        "The consecutive `alive` failures that cause quarantine.",
+        "After this many consecutive failures of `alive`, the node is"
+        " [quarantined](../guides/health-checks.md#quarantine), and the system fails over.",
     ),
     Setting(
         "retry_after",
         milliseconds(0),
         60000,
-        "The wait before a quarantined node [may retry](eligibility.md#when-a-quarantine-ends).",
+        "How long a quarantined node waits before it [may try"
+        " again](eligibility.md#when-a-quarantine-ends). While its peers serve, time alone does"
+        " not end a quarantine.",
     ),
     Setting(
         "check",
         CHECKS,
         None,
-        "The [health checks](#check).",
+        "The [health checks](#check), which decide whether a node may serve this system; like"
+        " `track_script` and `track_interface` in keepalived.",
         "none",
     ),
     Setting(
         "all_unfit",
         one_of("stay", "divide", "release"),
         "stay",
-        "While no node is healthy, `stay` places only unowned resources, `divide` ignores"
-        " health, and `release` releases everything.",
+        "What happens while no node is healthy. `stay` leaves resources where they are, and"
+        " assigns only those without an owner. `divide` places them as if all nodes were"
+        " healthy. `release` stops them everywhere.",
     ),
     Setting(
         "failback",
         FAILBACK,
         "auto",
-        'When a recovered node gets resources back; `"manual"` waits for `flip undrain`. Until'
-        " then it is `returned`, and serves only as a last resort.",
+        "When a recovered node gets its resources back: at once, after a wait (like"
+        ' `preempt_delay`), or with `"manual"` when you run `flip undrain` (like `nopreempt`).'
+        " Until then, its state is `returned`, and it serves only as a last resort.",
     ),
     Setting(
         "verify",
         VERIFY,
         None,
-        "Tests a data point on its owner. A failure repeats `alive`, or restarts the `units`.",
+        "Tests periodically that a data point still works on its owner. After a failure, flip"
+        " runs `alive` again, or restarts the `units`.",
         "none",
     ),
     Setting(
         "on_acquire",
         HOOK,
         None,
-        "The [state hook](../guides/hooks.md#state-hooks) for acquired data points.",
+        "A [state hook](../guides/hooks.md#state-hooks) that runs after this node has acquired"
+        " a data point. Unlike `alive`, it cannot delay or fail the move.",
         "none",
     ),
     Setting(
         "on_release",
         HOOK,
         None,
-        "The state hook for lost data points.",
+        "A state hook that runs after this node has released a data point.",
         "none",
     ),
     Setting(
@@ -234,37 +251,40 @@ SYSTEM = (
         "check_interval",
         milliseconds(100),
         None,
-        "How often held data points are verified. Health checks use `check.interval`.",
+        "How often the owner verifies its data points, with `verify`, `units` or the provider."
+        " This is not the interval of health checks, which is `check.interval`.",
         f"`{VERIFY_INTERVAL}`; `{CHECK_INTERVAL}` with `units`; the `interval` of a `verify` check",
     ),
     Setting(
         "exclusive",
         FLAG,
         False,
-        "Prevents [split brain](../guides/split-brain.md): owners need a lease from a majority"
-        " of `voters`.",
+        "Prevents [split brain](../guides/split-brain.md). A node then serves a data point only"
+        " while it has a lease: a time-limited permission from a majority of the `voters`.",
     ),
     Setting(
         "fence",
         one_of("watchdog"),
         None,
-        "[Resets the host](../guides/split-brain.md#fencing-with-the-watchdog-device) if an"
-        " exclusive release is late.",
+        "Lets the watchdog device [reset the"
+        " host](../guides/split-brain.md#fencing-with-the-watchdog-device) if the owner does not"
+        " release a resource before its lease ends. Requires `exclusive`.",
         "none",
     ),
     Setting(
         "lease",
         milliseconds(10),
         None,
-        "The duration of a lease, measured from when it was requested. Failover after a crash"
-        " waits for it. [Lease timing](lease-timing.md) gives all defaults and minimums.",
+        "How long a lease of an exclusive system lasts, from when it was requested. After a"
+        " crash, failover waits until it has expired. [Lease timing](lease-timing.md) gives all"
+        " defaults and minimums.",
         "2 x `ping_timeout` + 2 x `hook_timeout`, except with a `fence`",
     ),
     Setting(
         "voters",
         VOTERS,
         None,
-        "The servers that grant leases. Use an odd number.",
+        "The servers that grant the leases of an exclusive system. Use an odd number.",
         f"all servers, if there are at most {MAX_VOTERS}",
     ),
 )

@@ -74,7 +74,8 @@ OWN = (
         "interface",
         INTERFACE,
         None,
-        "The interface for the addresses; by default, the only one in their subnet.",
+        "The interface to which flip adds the VIPs. By default, it is the only interface with"
+        " an address in their subnet.",
         "detected",
     ),
     Setting(
@@ -88,16 +89,17 @@ OWN = (
         "label",
         LABEL,
         DEFAULT_LABEL,
-        "Labels IPv4 addresses `INTERFACE:LABEL`, at most 15 bytes in total. Use false for"
-        " programs such as dnsmasq.",
+        "Gives IPv4 VIPs the label `INTERFACE:LABEL`, of at most 15 bytes in total. Set it to"
+        " false if a program such as dnsmasq mistakes labels for interfaces.",
         f"`{DEFAULT_LABEL}`, truncated if the interface name is long",
     ),
     Setting(
         "virtual_mac",
         VIRTUAL_MAC,
         False,
-        "Moves with the addresses, for clients that ignore gratuitous ARP. Data points can share"
-        " one only within a `failover` system.",
+        "A MAC address that moves with the VIPs, like `use_vmac` in keepalived, for clients"
+        " that ignore gratuitous ARP. Several data points can share one only within a `failover`"
+        " system.",
     ),
 )
 SHARED = (
@@ -105,8 +107,9 @@ SHARED = (
         "kernel_lease",
         KERNEL_LEASE,
         False,
-        "How long addresses outlive a dead or stalled daemon; a multiple of 1000. Not allowed"
-        " with `exclusive`, which derives it from `lease`.",
+        "Gives the VIPs a lifetime that flip keeps renewing, so that the kernel removes them if"
+        " the daemon dies or stalls. It must be a multiple of 1000. Not allowed with"
+        " `exclusive`, where the lifetime follows from `lease`.",
     ),
     Setting(
         "wait_for_lease",
@@ -118,8 +121,9 @@ SHARED = (
         "shared_lease",
         FLAG,
         False,
-        "Renews all IPv4 addresses without a prefix length [at"
-        " once](../reference/addresses.md#shared-lease). Requires `kernel_lease` or `exclusive`.",
+        "Lets all IPv4 VIPs without a prefix length [share one"
+        " lifetime](../reference/addresses.md#shared-lease), which is faster to renew if there"
+        " are many. Requires `kernel_lease` or `exclusive`.",
     ),
     Setting(
         "announce",
@@ -136,38 +140,45 @@ SHARED = (
         "on_conflict",
         one_of("take", "wait"),
         "take",
-        "What to do while a host, such as a killed owner, answers for an unclaimed address.",
+        "What to do if a host still answers for a VIP that no node claims, such as an owner"
+        " whose daemon was killed. `take` adds the VIP anyway, and `wait` waits until that host"
+        " stops answering.",
     ),
     Setting(
         "peer_probes",
         FLAG,
         True,
-        "Has a peer [verify](../reference/addresses.md#peer-probes) that each address answers.",
+        "Whether a different node [tests](../reference/addresses.md#peer-probes) that each VIP"
+        " answers on the network.",
     ),
     Setting(
         "reset_connections",
         FLAG,
         True,
-        "Resets TCP connections at a handover, so that clients reconnect immediately.",
+        "Whether flip resets a VIP's TCP connections at a planned move, so that clients"
+        " reconnect immediately.",
     ),
     Setting(
         "unwatched_links",
         TEXTS,
         [],
-        "Interfaces that may go down without a handover. They must still exist.",
+        "Interfaces that may lose their link without moving the VIPs. They must still exist.",
     ),
     Setting(
         "routes",
         TEXTS,
         [],
-        "[Routes](../guides/virtual-ips.md#routes-and-rules) in `ip route` syntax. Each follows"
-        " the VIP in its `src`, or else is installed on every owner.",
+        "[Routes](../guides/virtual-ips.md#routes-and-rules) in `ip route` syntax, like"
+        " `virtual_routes` in keepalived. A route whose `src` is a VIP moves with that VIP. Any"
+        " other is installed on every node that holds one of the system's VIPs.",
     ),
     Setting(
         "rules",
         TEXTS,
         [],
-        "Rules in `ip rule` syntax, placed likewise by `from` or `to`.",
+        "Rules in `ip rule` syntax, like `virtual_rules`. A rule whose `from` or `to` is a VIP"
+        " moves with that VIP. Any other is installed on every node that holds one of the"
+        " system's VIPs.",
     ),
 )
 CONFIG = (*OWN, *SHARED)

@@ -72,14 +72,14 @@ CHECK = (
         "name",
         NAME,
         None,
-        "Required in a list, and unique in its system.",
+        "The check's name in messages. Each check in a list needs one, unique in its system.",
         "none",
     ),
     Setting(
         "run",
         HOOK,
         None,
-        "Must exit with status 0.",
+        "Passes if this program exits with status 0.",
         "-",
     ),
     SCRIPT_USER,
@@ -92,8 +92,8 @@ CHECK = (
             "description": '"host:port" (an IPv6 address in brackets)',
         },
         None,
-        "Must accept a connection. Without `expect` or `send`, a hung service passes. A name is"
-        " resolved for every check.",
+        "Passes if this port accepts a connection. A hung service does that too, so also set"
+        " `expect` or `send`. A host name is resolved again for every check.",
         "-",
     ),
     Setting(
@@ -105,37 +105,42 @@ CHECK = (
             "description": 'a URL that begins with "http://" or "https://"',
         },
         None,
-        "Must answer a GET. Redirects are not followed. HTTPS requires pyOpenSSL.",
+        "Passes if a GET of this URL returns the status in `expect`. Redirects are not"
+        " followed. HTTPS requires pyOpenSSL.",
         "-",
     ),
     Setting(
         "link",
         INTERFACE,
         None,
-        "Must be up with a carrier. Its only timers are `rise_after` and `fall_after`.",
+        "Passes while this interface is up and has a carrier. It follows kernel events, so it"
+        " takes `rise_after` and `fall_after` instead of `interval`, `timeout`, `rise` and"
+        " `fall`.",
         "-",
     ),
     Setting(
         "penalty",
         whole(1, MAX_PENALTY),
         None,
-        "Makes a failure only demote the node. Healthy nodes with the lowest sum serve.",
+        "While the check fails, the node gets this penalty instead of becoming unhealthy, as"
+        " with a negative `weight` in keepalived. Only the healthy nodes with the lowest sum of"
+        " penalties serve, whatever their `priority`.",
         "none",
     ),
     Setting(
         "timeout_penalty",
         whole(0, MAX_PENALTY),
         None,
-        "Makes timeouts only demote the node, or with 0 only warn. Other failures still make it"
-        " unhealthy.",
+        "Like `penalty`, but only while the check times out; with 0, timeouts only cause a"
+        " warning. Other failures still make the node unhealthy.",
         "none",
     ),
     Setting(
         "role",
         FLAG,
         False,
-        "Makes a `failover` system [follow the primary](../guides/primary.md), where this check"
-        " passes.",
+        "Makes this a role check, which passes only on the primary of a replicated service. The"
+        " system then [follows the primary](../guides/primary.md). Requires the type `failover`.",
     ),
     Setting(
         "standby",
@@ -144,9 +149,9 @@ CHECK = (
             "description": f"a status, or {TEXT['description']}",
         },
         None,
-        "How a role check's service says that it is a standby: a `run` exit status, an `http`"
-        " status, or a string in the `tcp` response or `http` body. Any other failure is then"
-        " [no answer](../guides/primary.md#three-results).",
+        "For a role check, the answer that identifies a standby: the exit status of `run`, the"
+        " status of `http`, or a string in the `tcp` response or `http` body. Any other failure"
+        " then counts as [no answer](../guides/primary.md#three-results).",
         "any failure except a timeout",
     ),
     Setting(
@@ -156,14 +161,15 @@ CHECK = (
             "description": f"{STATUS['description']}, or {TEXT['description']}",
         },
         None,
-        'The `http` status, or a string in the `tcp` response; `""` accepts any.',
+        "With `http`, the status that passes. With `tcp`, a string that the response must"
+        ' contain; `""` accepts any response.',
         '`200` with `http`, `""` with `send`',
     ),
     Setting(
         "send",
         TEXT,
         None,
-        "The `tcp` request, including its line ending.",
+        "What a `tcp` check sends after it has connected. Include the line ending.",
         "none",
     ),
     Setting(
@@ -176,7 +182,7 @@ CHECK = (
             "description": 'an ASCII host name with an optional port, such as "www.example.com"',
         },
         None,
-        "The Host header.",
+        "The `Host` header of an `http` check.",
         "the host in the URL",
     ),
     Setting(
@@ -196,51 +202,53 @@ CHECK = (
         "ca_file",
         PATH,
         None,
-        "The PEM authorities that HTTPS trusts.",
+        "A PEM file with the certificate authorities that an HTTPS check trusts.",
         "the operating system's authorities",
     ),
     Setting(
         "verify",
         FLAG,
         True,
-        "Verifies the HTTPS certificate.",
+        "Whether an HTTPS check verifies the server's certificate.",
     ),
     Setting("interval", milliseconds(100), 1000, "The interval between checks."),
     Setting(
         "timeout",
         milliseconds(10),
         1000,
-        "A check's time limit. Checks never overlap.",
+        "A check's time limit. The next run never starts before the previous one has ended.",
     ),
     Setting(
         "rise",
         whole(1, 1000),
         2,
-        "The consecutive successes that make a node healthy.",
+        "How many consecutive successes make a failed check pass again.",
     ),
     Setting(
         "fall",
         whole(1, 1000),
         3,
-        "The consecutive failures that make it unhealthy.",
+        "How many consecutive failures make a passing check fail.",
     ),
     Setting(
         "rise_after",
         milliseconds(0),
         0,
-        "How long a `link` must stay up to pass.",
+        "How long a `link` must stay up before the check passes again.",
     ),
     Setting(
         "fall_after",
         milliseconds(0),
         0,
-        "How long a `link` must stay down to fail. VIPs on it wait as long.",
+        "How long a `link` must stay down before the check fails. The system's VIPs on that"
+        " interface also stay for this long.",
     ),
     Setting(
         "rise_on_start",
         FLAG,
         False,
-        "Starts the check as failed. Otherwise the first result decides.",
+        "If true, the check counts as failed when the node starts, until `rise` or `rise_after`"
+        " is met. If false, the first result decides.",
     ),
 )
 _ONE = structure("an object with one of run, tcp, http and link", CHECK)

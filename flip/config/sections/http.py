@@ -40,7 +40,8 @@ HTTP = (
             "description": "a list of unique host names",
         },
         (),
-        "Additional names allowed in the `Host` header.",
+        "Additional host names under which clients may reach the API. flip compares them with"
+        " the `Host` header.",
         "`[]`",
     ),
     Setting(
@@ -61,7 +62,8 @@ HTTP = (
         "clients",
         PATH,
         None,
-        "The PEM authorities for required client certificates.",
+        "A PEM file with certificate authorities. Every client must then present a certificate"
+        " from one of them.",
         "none (no client authentication)",
     ),
 )

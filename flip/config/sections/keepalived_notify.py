@@ -29,7 +29,7 @@ ENTRY = (
         "name",
         {"type": "string", "pattern": r"^[^\u0000]+$", "description": "a non-empty string"},
         REQUIRED,
-        "The name that `notify` receives.",
+        "The name of the instance or sync group, which `notify` receives as an argument.",
     ),
     Setting(
         "type",
@@ -46,7 +46,7 @@ ENTRY = (
             "description": "an object with a priority for each server ID",
         },
         None,
-        "Maps server IDs to the priority that `notify` receives there. It does not affect"
+        "The priority that `notify` receives as an argument, by server ID. It does not affect"
         " placement.",
         f"`{DEFAULT_PRIORITY}`; `0` for a group",
     ),
