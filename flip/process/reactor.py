@@ -29,7 +29,7 @@ def daemon_reactor(*, shared: bool = False) -> Any:
 def _hidden(module: str) -> Iterator[None]:
     """Make an optional dependency appear to be missing, unless it is already loaded.
 
-    The reactor loads pyOpenSSL and the X.509 library, 6 MB, for `listenSSL` and `startTLS`. flip
+    The reactor loads pyOpenSSL and the X.509 library, 5 MiB, for `listenSSL` and `startTLS`. flip
     uses neither: its TLS wraps plain connections, and imports pyOpenSSL when it is configured.
     """
     if module in sys.modules:

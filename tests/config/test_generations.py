@@ -66,7 +66,7 @@ class GenerationTests(SynchronousTestCase):
         assert_that(declared(), equal_to(accepted(CURRENT)))
 
     def test_released_generation_lists_exactly_what_its_release_accepts(self):
-        assert_that(accepted(RELEASES[Generation.SERVICES]), equal_to(released()))
+        assert_that(accepted(RELEASES[max(RELEASES)]), equal_to(released()))
 
     def test_all_earlier_generations_are_recorded_newest_first(self):
         assert_that([*RELEASES], equal_to(sorted(Generation, reverse=True)[1:]))
