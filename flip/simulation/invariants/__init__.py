@@ -3,6 +3,9 @@
 `GroundTruth`, the observer events and the attributes of `Machine` are facts. `Machine.beliefs` is a
 node's own view: an invariant reads it to compare it with the facts, or to learn why the node acts.
 
+The docstrings cite rules by number, such as R2 or E4; docs/internals/ defines them. A `Point` is
+a pair of a system's name and a data point's ID.
+
 docs/internals/testing.md lists the invariants. Invariant 3, which holds only some
 time after the last fault, is in `flip.simulation.invariants.convergence`.
 """

@@ -1,4 +1,8 @@
-"""Invariants for addresses that flip manages itself: lease expiry and restoration."""
+"""Invariants for addresses that flip manages itself: lease expiry and restoration.
+
+The kernel removes an address whose lease is not renewed; the address has then "lapsed". A `Point`
+is a pair of a system's name and a data point's ID.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +59,8 @@ class LeaseExpiry(Invariant):
 
     def _last_lease(self, machine: Machine, name: str) -> float:
         """Return a system's lease on a machine, or the last that it had if it has none now."""
-        configs = (one.config for one in reversed(self.truth.configs.periods(machine)))
-        leases = (lease_of(one.systems[name]) for one in configs if name in one.systems)
+        configs = (period.config for period in reversed(self.truth.configs.periods(machine)))
+        leases = (lease_of(config.systems[name]) for config in configs if name in config.systems)
         return next((lease for lease in leases if lease < math.inf), math.inf)
 
     def process_changed(self, machine: Machine) -> None:
@@ -76,19 +80,19 @@ class LeaseExpiry(Invariant):
                 self._await(machine, ending[end], since, end + longest_delay(end - since) + SLACK)
 
     def _await(self, machine: Machine, points: set[Point], since: float, due: float) -> None:
+        """Schedule `_verify`; `since` (the stop) and `due` are times on the machine's clock."""
         verify = partial(self._verify, machine, points, since, due)
         self.world.agenda.at(machine.clock.when(due), verify)
 
     def _verify(self, machine: Machine, points: set[Point], since: float, due: float) -> bool:
         if self._stopped.get(machine.id) != since:
             return False
-        # the clock's rate has changed in the meantime
-        if machine.clock.seconds() < due - SLACK / 2:
+        if machine.clock.seconds() < due - SLACK / 2:  # the clock's rate has changed meanwhile
             self._await(machine, points, since, due)
-        elif left := sorted(datum for _, datum in points & machine.addressed):
+        elif remaining := sorted(datum for _, datum in points & machine.addressed):
             stopped = machine.clock.seconds() - since
             raise self.violated(
-                f"{machine.id} still has {left} {stopped:.3f} s after its daemon stopped"
+                f"{machine.id} still has {remaining} {stopped:.3f} s after its daemon stopped"
             )
         return False
 
@@ -117,11 +121,11 @@ class WaitForLease(Invariant):
         elif machine.id not in self._stopped:
             machines = self.world.machines
             running = [other for other in self.truth.running() if other is not machine]
-            self._stopped[machine.id] = (
-                set(machines)
-                if self._drifts()
-                else {one.id for one in running if not one.beliefs.state(machine.id).present}
-            )
+            if self._drifts():
+                exempt = set(machines)
+            else:
+                exempt = {peer.id for peer in running if not peer.beliefs.state(machine.id).present}
+            self._stopped[machine.id] = exempt
 
     def fault(self, text: str, began: bool) -> None:
         """Exempt all stopped machines if clocks are drifting."""
@@ -146,7 +150,9 @@ class WaitForLease(Invariant):
                 and id in machine.config.servers_of(point[0])
                 and self.truth.single(point, machine)
                 and self.truth.leases.lease(other, point) <= addressing.kernel_lease
-                and any(one.beliefs.knows_claim(id, point) for one in self.truth.running())
+                and any(
+                    observer.beliefs.knows_claim(id, point) for observer in self.truth.running()
+                )
             ):
                 raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
 
@@ -218,6 +224,7 @@ class AddressRestored(Invariant):
             self._verify_later(machine, point, gone, since=gone)
 
     def _verify_later(self, machine: Machine, point: Point, gone: float, since: float) -> None:
+        """Schedule the check of an address that vanished at `gone`; its timer starts at `since`."""
         verify = partial(self._verify, machine, point, gone, since)
         self.world.schedule(since + RESTORE_TIME - self.world.now, verify)
 
@@ -226,10 +233,12 @@ class AddressRestored(Invariant):
             return False  # the address came back in the meantime
         if not holds(machine, point):
             return False
-        refused = max(self._refused.get(machine.id, 0.0), self._disturbed.get(machine.id, 0.0))
+        hindered_until = max(
+            self._refused.get(machine.id, 0.0), self._disturbed.get(machine.id, 0.0)
+        )
         if machine.failing or not machine.placement.connected(point[0]):
-            refused = self.world.now
-        if refused > since:
-            self._verify_later(machine, point, gone, since=refused)
+            hindered_until = self.world.now
+        if hindered_until > since:
+            self._verify_later(machine, point, gone, since=hindered_until)
             return False
         raise self.violated(f"{machine.id} claims to hold {point[1]}, but the address is missing")

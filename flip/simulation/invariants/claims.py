@@ -55,8 +55,8 @@ class Minority(Invariant):
         if call.event != "alive":
             return
         beliefs = machine.beliefs
-        served = self._served.get((machine.id, point)) is machine.node
-        held = (served or beliefs.is_adopted(point)) and (
+        served_in_this_run = self._served.get((machine.id, point)) is machine.node
+        held = (served_in_this_run or beliefs.is_adopted(point)) and (
             point in machine.served or beliefs.is_held(point)
         )
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
@@ -101,27 +101,33 @@ class BreakBeforeMake(Invariant):
             return
         if machine.beliefs.claim(point) is None:
             raise self.violated(f"{machine.id} runs alive for {call.datum} without a claim")
-        begun = self._processes.get((machine.id, point)) is machine.node
+        ran_alive_before = self._processes.get((machine.id, point)) is machine.node
         self._processes[machine.id, point] = machine.node
         adopted = machine.beliefs.is_adopted(point)
-        restarts = machine.is_service(call) and machine.beliefs.claim(point) is Phase.HELD
-        kept = (begun or adopted) and (point in machine.served or restarts)
-        fresh = not kept and self.truth.single(point, machine)
-        if fresh and not machine.exclusive(call.system):
-            self._check_known_claims(machine, point, adopting=adopted and not begun)
-        if fresh:
-            self._check(machine, point)
+        restarts_service = machine.is_service(call) and machine.beliefs.claim(point) is Phase.HELD
+        # The hook only repeats or repairs what this process, or the run that it adopted, holds.
+        kept = (ran_alive_before or adopted) and (point in machine.served or restarts_service)
+        is_new_acquisition = not kept and self.truth.single(point, machine)
+        if is_new_acquisition and not machine.exclusive(call.system):
+            self._check_known_claims(machine, point, adopting=adopted and not ran_alive_before)
+        if is_new_acquisition:
+            self._check_other_owners(machine, point)
 
     def _check_known_claims(self, taker: Machine, point: Point, *, adopting: bool) -> None:
+        """Check that the taker knows of no claim that forbids the acquisition."""
         if taker.beliefs.is_retry(point):
             return  # a retry: the acquisition started earlier
-        restores = adopting and not any(point in one.served for one in self.world.machines.values())
+        restores = adopting and not any(
+            point in host.served for host in self.world.machines.values()
+        )
         for id, phase in taker.beliefs.rival_claims(point).items():
+            # A phase of None means that the peer's claims are not known yet.
             if phase is not Phase.TAKING and not (phase is None and restores):
                 name = phase.name if phase is not None else "unknown"
                 raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
 
-    def _check(self, taker: Machine, point: Point) -> None:
+    def _check_other_owners(self, taker: Machine, point: Point) -> None:
+        """Check that no long-connected machine serves the data point, under any name."""
         formers = self.truth.configs.former_names(taker, point)
         for machine in self.truth.running():
             same = point in machine.served and self.truth.single(point, machine)
@@ -148,7 +154,7 @@ class ClaimsPersisted(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._dirty: dict[str, Machine] = {}
+        self._dirty: dict[str, Machine] = {}  # the machines to check at the end of this step
 
     def process_changed(self, machine: Machine) -> None:
         """Mark the machine for a check after this step."""
@@ -179,9 +185,11 @@ class ClaimsPersisted(Invariant):
             self._dirty = {}
             for machine in machines.values():
                 if machine.node is not None:
-                    known = [one for one in sorted(machine.served) if not _forgotten(machine, one)]
-                    self._check_claims(machine, known)
-                    self._check_journal(machine, known)
+                    points = [
+                        point for point in sorted(machine.served) if not _forgotten(machine, point)
+                    ]
+                    self._check_claims(machine, points)
+                    self._check_journal(machine, points)
 
     def _check_claims(self, machine: Machine, points: list[Point]) -> None:
         claims = machine.beliefs.claims

@@ -24,7 +24,11 @@ class Period:
 
     @property
     def expires(self) -> float:
-        """When its longest timers have run out, and so has a bound that began in the meantime."""
+        """The time from which the timings of this configuration no longer count.
+
+        A timer set at the end of the period may run for `longest`, and a bound that begins when
+        that timer fires may take as long again.
+        """
         config = self.config
         longest = rotation(config) + (1 + WORST) * config.ping_timeout + _delay(config)
         return self.until + 2 * longest
@@ -51,33 +55,35 @@ class Configurations:
     def update(self) -> None:
         """Recompute the timings after a machine has switched configuration."""
         world = self._world
-        machines = self._world.machines
+        machines = world.machines
         for machine in machines.values():
             periods = self.periods(machine)
             if periods[-1].config is not machine.config:
                 periods[-1].until = world.now
                 periods.append(Period(machine.config, world.now))
-        ended = [one for periods in self._periods.values() for one in periods[:-1]]
-        recent = [one for one in ended if one.expires > world.now]
-        self.expires = min((one.expires for one in recent), default=math.inf)
+        ended = [period for periods in self._periods.values() for period in periods[:-1]]
+        recent = [period for period in ended if period.expires > world.now]
+        self.expires = min((period.expires for period in recent), default=math.inf)
         configs = [*(machine.config for machine in machines.values()), world.base]
-        self._combine([*configs, *(one.config for one in recent)])
+        self._combine([*configs, *(period.config for period in recent)])
         self.apart: dict[str, frozenset[str]] = {}
         if ended or len(machines) != len(world.base.servers):  # too slow for a large, static world
             self._separate(configs)
 
     def _combine(self, configs: list[Config]) -> None:
+        """Set `slowest`, `shortest_timeout` and `delay` from the configurations that count."""
         self.slowest = replace(
             self._world.base,
-            gossip_interval=max(one.gossip_interval for one in configs),
-            ping_timeout=max(one.ping_timeout for one in configs),
-            ping_per_interval=min(one.ping_per_interval for one in configs),
-            servers=max((one.servers for one in configs), key=len),
+            gossip_interval=max(config.gossip_interval for config in configs),
+            ping_timeout=max(config.ping_timeout for config in configs),
+            ping_per_interval=min(config.ping_per_interval for config in configs),
+            servers=max((config.servers for config in configs), key=len),
         )
-        self.shortest_timeout = min(one.ping_timeout for one in configs)
+        self.shortest_timeout = min(config.ping_timeout for config in configs)
         self.delay = max(map(_delay, configs))
 
     def _separate(self, configs: list[Config]) -> None:
+        """Set `apart` if any configuration lists other servers than the world has."""
         machines = self._world.machines
         if any(config.servers.keys() != machines.keys() for config in configs):
             self.apart = {
@@ -97,7 +103,8 @@ class Configurations:
 
     def previous(self, machine: Machine) -> Config:
         """Return a machine's configuration before its last switch, or its only one."""
-        return self.periods(machine)[-2:][0].config
+        periods = self.periods(machine)
+        return periods[-2].config if len(periods) > 1 else periods[0].config
 
     def system(self, machine: Machine, name: str) -> System | None:
         """Return the settings that govern a machine's resources of a system, if it ever had any.
@@ -106,8 +113,8 @@ class Configurations:
         """
         if name in machine.config.systems:
             return machine.config.systems[name]
-        configs = (one.config for one in reversed(self.periods(machine)))
-        return next((one.systems[name] for one in configs if name in one.systems), None)
+        configs = (period.config for period in reversed(self.periods(machine)))
+        return next((config.systems[name] for config in configs if name in config.systems), None)
 
     def former_names(self, machine: Machine, point: Point) -> set[Point]:
         """Return the data points that had a part of this one, and that a machine has removed."""

@@ -89,15 +89,16 @@ class Convergence:
         return self._plans[key]
 
     def _misdirected(self, placement: Plan) -> Iterator[str]:
+        """Describe each data point whose traffic does not go to its only owner."""
         for system, shares in placement.items():
             settings = self._world.base.systems[system]
             has_traffic = settings.provider is not None or not settings.units
             if has_traffic and TOPOLOGIES[settings.type].single_owner:
                 for id, due in shares.items():
                     for datum in due:
-                        there = self._neighbours.pointing.get((system, datum))
-                        if there != id:
-                            route = f"traffic for {datum} of {system} goes to {there}"
+                        target = self._neighbours.pointing.get((system, datum))
+                        if target != id:
+                            route = f"traffic for {datum} of {system} goes to {target}"
                             yield f"{route} instead of {id}"
 
     def violated(self, cause: AssertionError | None) -> Violation:
@@ -129,7 +130,9 @@ class ConvergenceLimit:
         if world.now < self._checked + PACE:
             return False
         self._checked = world.now
-        pending = (next(_pending(one), None) for one in world.machines.values() if one.node)
+        pending = (
+            next(_pending(machine), None) for machine in world.machines.values() if machine.node
+        )
         if world.administered or any(pending):
             self._waited = world.now
         systems = world.base.systems.values()
@@ -153,11 +156,13 @@ def _suspicions(machine: Machine) -> Iterator[str]:
 
 
 def _pending(machine: Machine) -> Iterator[str]:
+    """Describe each action that a running node has yet to take of its own accord."""
     yield from machine.beliefs.pending_actions()
-    for name, claims in machine.beliefs.claims.items() if machine.services.units else ():
-        for datum, phase in claims.items():
-            if phase is Phase.HELD and not machine.service_is_whole((name, datum)):
-                yield f"{machine.id} has yet to restart {datum}"  # see `ServiceRestarted`
+    if machine.services.units:
+        for name, claims in machine.beliefs.claims.items():
+            for datum, phase in claims.items():
+                if phase is Phase.HELD and not machine.service_is_whole((name, datum)):
+                    yield f"{machine.id} has yet to restart {datum}"  # see `ServiceRestarted`
     for system in machine.config.me.systems:
         if lacks_device(machine, system) and machine.watchdog.defect is None:
             yield f"{machine.id} has not found its watchdog device"
@@ -172,7 +177,7 @@ class UnpairedCalls(WorldObserver):
         self._truth = truth
 
     def reconfigured(self, machine: Machine) -> None:
-        """Forget those of the configuration that has just ended."""
+        """Forget the calls for released resources of systems that lacked a state hook until now."""
         systems = self._truth.configs.previous(machine).systems
         unpaired = {name for name, system in systems.items() if not _is_paired(system)}
         for resource in machine.state_calls.keys() - set(_served(machine)):
@@ -181,7 +186,7 @@ class UnpairedCalls(WorldObserver):
 
 
 def state_hook_mismatches(world: World) -> Iterator[str]:
-    """Describe each violation in a converged cluster.
+    """Describe each mismatch between the state hook calls and what a converged cluster serves.
 
     On every running machine, exactly the served resources have a successful `on_acquire` as their
     last call, and any other resource that was ever called has a successful `on_release`. Across the
@@ -191,11 +196,7 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
         if machine.node is None:
             continue
         served = set(_served(machine))
-        systems = machine.config.systems
-        unpaired = {name for name, system in systems.items() if not _is_paired(system)}
-        called = (one for one in machine.state_calls if one[0] not in unpaired)
-        if machine.disks_lost:  # without its journal, a node knows only what is still configured
-            called = (one for one in called if _is_configured(machine, *one))
+        called = _called_resources(machine)
         for resource in sorted(served.union(called)):
             last = machine.state_calls.get(resource)
             if last != ("acquire" if resource in served else "release"):
@@ -208,16 +209,27 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
                 yield f"{machine.id} serves {resource}, but {caller} ran on_acquire last"
 
 
+def _called_resources(machine: Machine) -> Iterator[tuple[str, str]]:
+    """Return the (system, member) pairs whose last state hook call is subject to the rule."""
+    systems = machine.config.systems
+    unpaired = {name for name, system in systems.items() if not _is_paired(system)}
+    called = ((name, member) for name, member in machine.state_calls if name not in unpaired)
+    if machine.disks_lost:  # without its journal, a node knows only what is still configured
+        return (resource for resource in called if _is_configured(machine, *resource))
+    return called
+
+
 def _is_paired(system: System) -> bool:
     return bool(system.on_acquire and system.on_release)
 
 
 def _is_configured(machine: Machine, name: str, member: str) -> bool:
     system = machine.config.systems.get(name)
-    return system is not None and any(member in one.members for one in system.points.values())
+    return system is not None and any(member in point.members for point in system.points.values())
 
 
 def _served(machine: Machine) -> Iterator[tuple[str, str]]:
+    """Yield the (system, member) pairs that a machine serves in systems with both state hooks."""
     for name, datum in machine.served:
         system = machine.config.systems.get(name)
         if system is not None and _is_paired(system) and datum in system.points:

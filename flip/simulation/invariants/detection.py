@@ -48,13 +48,16 @@ class FalseDown(Invariant):
     if that peer is running, the two reach each other directly, and the peer reaches a quorum
     (itself included). Random packet loss has no time bound and is excluded here;
     `flip.simulation.bounds` verifies statistically that it never causes a node to be declared down.
+
+    Nor does a node newly declare such a peer down when nothing has changed for `missed_bound`,
+    unless an operator has confirmed the failure.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._down: dict[tuple[str, str], float] = {}  # (observer, member): down since when
-        self._due = math.inf
-        self._epoch = -1
+        self._due = math.inf  # the earliest deadline
+        self._epoch = -1  # `GroundTruth.epoch` at the last check; -1 forces a check
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         """Track which nodes see which peers as down."""
@@ -102,6 +105,7 @@ class FalseDown(Invariant):
                 self._due = min(self._due, due)
 
     def _check_unprovoked(self, machine: Machine, member: str) -> None:
+        """Check that a node does not declare a reachable peer down in a stable cluster."""
         truth = self.truth
         confirmed = machine.beliefs.confirmed_down
         calm = self.world.now - max(truth.changed, truth.arrived, truth.restarts.until(member))
@@ -113,6 +117,7 @@ class FalseDown(Invariant):
             )
 
     def _must_know(self, by: str, member: str) -> bool:
+        """Return whether the node `by` is in a position to know that `member` is alive."""
         machines = self.world.machines
         return (
             machines[by].running
@@ -140,9 +145,9 @@ class MissedDown(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._epoch = -1
-        self._due = 0.0
-        self._stretch = 1
+        self._epoch = -1  # the `GroundTruth.epoch` for which `_due` was computed
+        self._due = 0.0  # when to check next
+        self._stretch = 1  # the probe stretch that `_due` allows for
 
     def stepped(self, now: float) -> None:
         """Check once after every change, when the bound has passed."""
@@ -166,18 +171,20 @@ class MissedDown(Invariant):
         for member in self.world.machines:
             if member not in side and all(self._gone(member, id) for id in side):
                 waits = (self.truth.restarts.waits(self.world.machines[id]) for id in side)
-                due = max((one.get(member, 0.0) for one in waits), default=0.0) + bound
+                due = max((ends.get(member, 0.0) for ends in waits), default=0.0) + bound
                 if self.world.now > due:
                     self._check(member, side)
                 else:
                     self._due = min(self._due, due)
 
     def _gone(self, member: str, id: str) -> bool:
+        """Return whether `member` has failed from the point of view of the machine `id`."""
         truth = self.truth
         runs = self.world.machines[member].running
         return not (runs and (truth.passes(member, id) or truth.passes(id, member)))
 
     def _check(self, member: str, side: list[str]) -> None:
+        """Check that no node of the quorum side still sees a failed member as present."""
         for id in side:
             state = self.world.machines[id].beliefs.state(member)
             if state.present and self.truth.can_declare_down(id, member, side):

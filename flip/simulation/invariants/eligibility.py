@@ -38,11 +38,12 @@ def diagnosis_bound(check: Check) -> float:
     """Return the seconds within which a node notices that its check has failed or recovered."""
     if check.kind == "link":
         return max(check.rise_after, check.fall_after) + SLACK
-    ends = max(check.rise, check.fall) + 1  # the first run may have started before the change
-    return ends * PACE * max(check.interval, check.timeout) + SLACK
+    runs = max(check.rise, check.fall) + 1  # the first run may have started before the change
+    return runs * PACE * max(check.interval, check.timeout) + SLACK
 
 
 def _bounds(config: Config) -> dict[str, float]:
+    """Return the longest `diagnosis_bound` of each system that has checks or a provider."""
     return {
         name: max(map(diagnosis_bound, system.checks), default=SLACK)
         for name, system in config.systems.items()
@@ -102,6 +103,7 @@ class FailureDetected(Invariant):
         return False
 
     def _changed(self, machine: Machine) -> None:
+        """Restart a machine's timers; a newer change number makes the pending checks void."""
         self._changes[machine.id] = change = self._changes.get(machine.id, 0) + 1
         for name, bound in self._bounds[machine.id].items():
             if name in machine.config.me.systems:
@@ -109,8 +111,10 @@ class FailureDetected(Invariant):
                 self.world.schedule(after, partial(self._verify, machine, name, change))
 
     def _verify(self, machine: Machine, name: str, change: int) -> bool:
+        """Compare the advertised health with the true one, unless a later change has occurred."""
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
-            (best, worst), state = true_health(machine, name), machine.eligibility_state(name)
+            best, worst = true_health(machine, name)
+            state = machine.eligibility_state(name)
             if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
@@ -160,10 +164,12 @@ class PauseHonoured(Invariant):
             paused = name in machine.check_faults.paused
             if paused != (name in parts.reconciler.pauses):
                 raise self.violated(f"{machine.id} is wrong about the pause of {name}")
-            for check, found in parts.health.results(name) if paused else ():
-                if is_pausable(check) and found.fit is not None and not found.presumed:
-                    results[name, check] = found.fit
-                    if before.get((name, check), found.fit) != found.fit:
+            if not paused:
+                continue
+            for check, result in parts.health.results(name):
+                if is_pausable(check) and result.fit is not None and not result.presumed:
+                    results[name, check] = result.fit
+                    if before.get((name, check), result.fit) != result.fit:
                         raise self.violated(f"{machine.id} is paused, but {name}'s health changed")
 
 
@@ -185,39 +191,40 @@ class DrainHonoured(Invariant):
             return
         self._next = now + DRAIN_INTERVAL
         for machine in self.world.machines.values():
-            for name in (
-                machine.config.me.systems if machine.drain_acknowledged and machine.running else ()
-            ):
-                drained = self._expected(machine, name)
-                state = machine.eligibility_state(name)
-                if drained is not None and (
-                    state < EligibilityState.DRAINED
-                    if drained
-                    else state is EligibilityState.DRAINED
-                ):
-                    command = "drained" if drained else "undrained"
-                    raise self.violated(
-                        f"{machine.id} was {command} for {name} but reports {state.name}"
-                    )
+            if machine.drain_acknowledged and machine.running:
+                for name in machine.config.me.systems:
+                    self._check(machine, name)
+
+    def _check(self, machine: Machine, name: str) -> None:
+        drained = self._expected(machine, name)
+        state = machine.eligibility_state(name)
+        if drained is None:
+            return
+        if drained and state < EligibilityState.DRAINED:
+            raise self.violated(f"{machine.id} was drained for {name} but reports {state.name}")
+        if not drained and state is EligibilityState.DRAINED:
+            raise self.violated(f"{machine.id} was undrained for {name} but reports {state.name}")
 
     def _expected(self, machine: Machine, name: str) -> bool | None:
         """Return whether acknowledged commands have drained a system; None if that is open."""
         if name in machine.drain_acknowledged:
             return machine.drain_acknowledged[name]
-        wanted = (one for one, drained in machine.drained.items() if drained)
+        wanted = (system for system, drained in machine.drained.items() if drained)
         if machine.drained_node and all(map(machine.drain_acknowledged.get, wanted)):
             return True
-        return True if name not in machine.drained and self._inherits(machine, name) else None
+        if name not in machine.drained and self._inherits(machine, name):
+            return True
+        return None
 
     def _inherits(self, machine: Machine, name: str) -> bool:
         """Return whether a system came to a machine with resources of one that was drained."""
         for after, before in pairwise(reversed(self.truth.configs.periods(machine))):
             if name not in before.config.me.systems:
-                taken = {one.resource for one in slots(after.config.systems[name])}
+                taken = {slot.resource for slot in slots(after.config.systems[name])}
                 return any(
                     machine.drain_acknowledged.get(old)
                     and machine.drain_commanded_at[old] < after.since
-                    and any(one.resource in taken for one in slots(before.config.systems[old]))
+                    and any(slot.resource in taken for slot in slots(before.config.systems[old]))
                     for old in before.config.me.systems
                     if old not in after.config.me.systems
                 )
@@ -238,7 +245,8 @@ class NoNeedlessMove(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._decided: dict[str, dict[Point, set[EligibilityState]]] = {}  # by machine
+        # By machine and data point: the states that the node knew when it decided to release.
+        self._decided: dict[str, dict[Point, set[EligibilityState]]] = {}
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
         """Record the states that a node knew when it published each exclusive release."""
@@ -273,14 +281,15 @@ class NoNeedlessMove(Invariant):
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
         elif call.event == "alive" and point not in machine.served and not settings.exclusive:
-            waits = machine.eligibility_state(name) in (
-                EligibilityState.RETURNED,
-                EligibilityState.DRAINED,
+            self._check_acquisition(machine, call)
+
+    def _check_acquisition(self, machine: Machine, call: HookCall) -> None:
+        state = machine.eligibility_state(call.system)
+        waits = state in (EligibilityState.RETURNED, EligibilityState.DRAINED)
+        if waits and machine.beliefs.knows_eligible_node(call.system):
+            raise self.violated(
+                f"{machine.id} acquires {call.datum} while drained or waiting for failback"
             )
-            if waits and beliefs.knows_eligible_node(name):
-                raise self.violated(
-                    f"{machine.id} acquires {call.datum} while drained or waiting for failback"
-                )
 
     def _states_of_added_servers(self, machine: Machine, name: str) -> set[EligibilityState]:
         """Return the states of the running peers that serve a system only in a newer file."""
@@ -307,8 +316,12 @@ class HealthyOwnerKept(Invariant):
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._failures_after_handover: dict[tuple[str, Point], int] = {}
-        self._given: set[tuple[str, Point]] = set()  # (next owner, point) of each pending handover
-        self._well: set[tuple[str, Point]] = set()  # (node, point) whose last `alive` succeeded
+        self._handed_over: set[tuple[str, Point]] = (
+            set()
+        )  # (next owner, point) of each pending handover
+        self._succeeded: set[tuple[str, Point]] = (
+            set()
+        )  # (node, point) whose last `alive` succeeded
 
     def fault(self, text: str, began: bool) -> None:
         """Reset the failure counts, because the fault may affect the outcome."""
@@ -325,14 +338,14 @@ class HealthyOwnerKept(Invariant):
             return
         if good:
             self._failures_after_handover.pop(tried, None)
-            self._well.add(tried)
+            self._succeeded.add(tried)
         else:
-            self._well.discard(tried)
-            if tried in self._given:
+            self._succeeded.discard(tried)
+            if tried in self._handed_over:
                 self._failures_after_handover[tried] = (
                     self._failures_after_handover.get(tried, 0) + 1
                 )
-        self._given.discard(tried)
+        self._handed_over.discard(tried)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the next owner of a released data point has not failed too often."""
@@ -348,14 +361,17 @@ class HealthyOwnerKept(Invariant):
         if not releases_alone(machine, point) or not unimpaired(machine, call.system):
             return
         next_owner = machine.beliefs.next_owner(point)
-        if next_owner is None or next_owner == machine.id or (machine.id, point) not in self._well:
-            return
-        self._given.add((next_owner, point))
-        fails = {("alive", member) for member in (call.datum, *call.members)}
-        other = self.world.machines[next_owner]
-        if self._failures_after_handover.get((next_owner, point), 0) >= CHANCES and fails & (
-            other.failing | other.hanging
+        if (
+            next_owner is None
+            or next_owner == machine.id
+            or (machine.id, point) not in self._succeeded
         ):
+            return
+        self._handed_over.add((next_owner, point))
+        alive_hooks = {("alive", member) for member in (call.datum, *call.members)}
+        peer = self.world.machines[next_owner]
+        failures = self._failures_after_handover.get((next_owner, point), 0)
+        if failures >= CHANCES and alive_hooks & (peer.failing | peer.hanging):
             raise self.violated(
                 f"{machine.id} releases {call.datum} to {next_owner}, whose alive keeps failing"
             )
@@ -364,10 +380,11 @@ class HealthyOwnerKept(Invariant):
 def begins(machine: Machine, call: HookCall) -> bool:
     """Return whether this is the first hook of a call; a group runs one hook per member."""
     system = machine.config.systems.get(call.system)
-    known = system is not None and call.datum in system.points
+    is_listed = system is not None and call.datum in system.points
     if system and provided(system) and system.runs_programs:  # the service is a call of its own
+        # A release begins with the provider's VIPs, and an acquisition with the service.
         return call.hook.provided == (call.event == "down")
-    members = system.points[call.datum].members if system and known else call.members
+    members = system.points[call.datum].members if system and is_listed else call.members
     first = members[-1] if call.event == "down" else members[0]
     return call.members in (members, (first,))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from flip.config import Config
+from flip.config import Config, System
 from flip.node import Node
 from flip.programs.runner import HookCall
 from flip.simulation.health import advertised_penalty, unimpaired
@@ -47,15 +47,21 @@ class FailbackRespected(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._waits: set[str] = set()  # the systems that have a `failback` on any machine
+        self._failback_systems: set[str] = (
+            set()
+        )  # the systems that have a `failback` on any machine
         self._penalizing: set[str] = set()  # those of them that have penalties
         self._apply_config()
         self._started: dict[str, float] = {}  # when each node last started without its resources
-        self._back: dict[tuple[str, str], float] = {}  # (node, system): when it last recovered
+        self._recovered_at: dict[
+            tuple[str, str], float
+        ] = {}  # (node, system): when it last recovered
         self._processes: dict[str, Node] = {}
-        self._acts: dict[str, float] = {}  # since when each node has been active in this run
+        self._active_since: dict[
+            str, float
+        ] = {}  # since when each node has been active in this run
         self._thawed: dict[str, tuple[float, int]] = {}  # when; `voted_down_incarnation` then
-        self._since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
+        self._held_since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
         self._advertised: dict[tuple[str, str], EligibilityState] = {}
         self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
         self._penalties: dict[tuple[str, str], int] = {}  # as last advertised
@@ -63,8 +69,10 @@ class FailbackRespected(Invariant):
 
     def _apply_config(self) -> None:
         configs = (machine.config for machine in self.world.machines.values())
-        systems = [one for config in configs for one in config.systems.values() if one.failback]
-        self._waits = {one.name for one in systems}
+        systems = [
+            system for config in configs for system in config.systems.values() if system.failback
+        ]
+        self._failback_systems = {system.name for system in systems}
         self._penalizing = {
             system.name for system in systems if any(check.can_demote for check in system.checks)
         }
@@ -73,7 +81,7 @@ class FailbackRespected(Invariant):
         """Follow the systems that have a `failback` now."""
         self._apply_config()
         self._penalties = {
-            key: one for key, one in self._penalties.items() if key[1] in self._penalizing
+            key: penalty for key, penalty in self._penalties.items() if key[1] in self._penalizing
         }
 
     def process_changed(self, machine: Machine) -> None:
@@ -83,13 +91,13 @@ class FailbackRespected(Invariant):
             return
         if self._processes.get(machine.id) is not node:
             self._processes[machine.id] = node
-            self._acts.pop(machine.id, None)
+            self._active_since.pop(machine.id, None)
             self._thawed.pop(machine.id, None)
             if not machine.beliefs.adopted_resources:
                 self._started[machine.id] = self.world.now
             for name in machine.config.systems:
                 if self._advertised.pop((machine.id, name), None) is EligibilityState.RETURNED:
-                    self._wait_ended[machine.id, name] = self.world.now  # it may have
+                    self._wait_ended[machine.id, name] = self.world.now  # the wait may have ended
         else:
             self._thawed[machine.id] = self.world.now, machine.beliefs.voted_down_incarnation
 
@@ -99,12 +107,16 @@ class FailbackRespected(Invariant):
             for machine in self.truth.running():
                 penalty = advertised_penalty(machine, name)
                 if penalty < self._penalties.get((machine.id, name), 0):
-                    self._back[machine.id, name] = now
+                    self._recovered_at[machine.id, name] = now
                 self._penalties[machine.id, name] = penalty
-        if self._waits and len(self._acts) < len(self.world.machines):
+        if self._failback_systems and len(self._active_since) < len(self.world.machines):
             for machine in self.world.machines.values():
-                if machine.node and machine.id not in self._acts and machine.beliefs.may_act:
-                    self._acts[machine.id] = now
+                if (
+                    machine.node
+                    and machine.id not in self._active_since
+                    and machine.beliefs.may_act
+                ):
+                    self._active_since[machine.id] = now
 
     def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
         """Record a recovery as a return; the end of a failback wait is not a new return."""
@@ -113,14 +125,14 @@ class FailbackRespected(Invariant):
         if before is EligibilityState.RETURNED and state is EligibilityState.FIT:
             self._wait_ended[machine.id, system] = self.world.now
         if before >= EligibilityState.UNFIT > state:
-            self._back[machine.id, system] = self.world.now
+            self._recovered_at[machine.id, system] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Record since when each machine has held each data point."""
         if serves:
-            self._since[machine.id, point] = self.world.now
+            self._held_since[machine.id, point] = self.world.now
         else:
-            self._since.pop((machine.id, point), None)
+            self._held_since.pop((machine.id, point), None)
 
     def fault(self, text: str, began: bool) -> None:
         """Record when packets may have been lost."""
@@ -130,8 +142,8 @@ class FailbackRespected(Invariant):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that a release is not a premature failback."""
         point = call.system, call.datum
-        held = self._since.get((machine.id, point))
-        if call.event != "down" or call.system not in self._waits or held is None:
+        held = self._held_since.get((machine.id, point))
+        if call.event != "down" or call.system not in self._failback_systems or held is None:
             return
         if machine.node is None:
             return  # the guard is releasing on its own
@@ -140,41 +152,40 @@ class FailbackRespected(Invariant):
         next_owner = machine.beliefs.next_owner(point)
         if next_owner is None or next_owner == machine.id or next_owner not in self.world.machines:
             return
-        if not _knows_incarnation(machine, self.world.machines[next_owner]):
+        peer = self.world.machines[next_owner]
+        if not _knows_incarnation(machine, peer) or _has_removed(peer, machine, point):
             return
-        if _has_removed(self.world.machines[next_owner], machine, point):
-            return
-        if not unimpaired(machine, call.system):
-            return
-        acts = self._acts.get(machine.id, self.world.now)
-        thawed, _ = self._thawed.get(machine.id, (0.0, 0))
-        came = self._recovered(machine.id, call.system)
-        nodes = machine, self.world.machines[next_owner]
-        commanded = max(one.drain_commanded_at.get(call.system, 0.0) for one in nodes)
+        if unimpaired(machine, call.system):
+            self._check_handover(machine, next_owner, call, held)
+
+    def _check_handover(
+        self, owner: Machine, next_owner: str, call: HookCall, held_since: float
+    ) -> None:
+        """Check that an owner that was established before a peer's return has waited for it."""
+        peer = self.world.machines[next_owner]
+        active_since = self._active_since.get(owner.id, self.world.now)
+        thawed, _ = self._thawed.get(owner.id, (0.0, 0))
+        recovered = self._recovered(owner.id, call.system)
+        commanded = max(host.drain_commanded_at.get(call.system, 0.0) for host in (owner, peer))
         back = self._came_back(next_owner, call.system)
-        here = (
-            max(
-                held,
-                acts,
-                thawed,
-                came,
-                commanded,
-                self._masking_loss(next_owner, call.system, back),
-            )
-            + SLACK
-        )
-        if here < back and self.world.now < self._due(nodes[1], call.system, back):
+        last_loss = self._masking_loss(next_owner, call.system, back)
+        established = max(held_since, active_since, thawed, recovered, commanded, last_loss) + SLACK
+        if established < back and self.world.now < self._due(peer, call.system, back):
             raise self.violated(
-                f"{machine.id} releases {call.datum} to {next_owner}, which returned only"
+                f"{owner.id} releases {call.datum} to {next_owner}, which returned only"
                 f" {self.world.now - back:.3f} s ago"
             )
 
     def _due(self, machine: Machine, name: str, back: float) -> float:
-        """Return the first time at which the setting in force allows a failback to a machine."""
-        periods = [one for one in self.truth.configs.periods(machine) if one.until >= back - SLACK]
-        then = [one.config.systems.get(name) for one in periods if one.since <= back]
-        if len({one and (one.checks, one.provider, repr(one.config)) for one in then}) > 1:
-            return back
+        """Return the first time at which the setting in force allows a failback to a machine.
+
+        :param back: when the machine returned.
+        """
+        history = self.truth.configs.periods(machine)
+        periods = [period for period in history if period.until >= back - SLACK]
+        at_return = [period.config.systems.get(name) for period in periods if period.since <= back]
+        if len(set(map(_health_settings, at_return))) > 1:
+            return back  # a change of the settings has brought about the recovery
         for period in periods:
             config = period.config
             if period.since >= back and _moves(config, name) - _moves(periods[0].config, name):
@@ -191,23 +202,29 @@ class FailbackRespected(Invariant):
         Later loss is irrelevant: by then the next owner knows the current one and is waiting for
         failback, unless that wait has ended since.
         """
-        knew = self._last_loss > back + self.truth.settling
-        return (
-            0.0
-            if knew and self._wait_ended.get((next_owner, system), 0.0) < back
-            else self._last_loss
-        )
+        knew_owner = self._last_loss > back + self.truth.settling
+        still_waits = self._wait_ended.get((next_owner, system), 0.0) < back
+        return 0.0 if knew_owner and still_waits else self._last_loss
 
     def _recovered(self, id: str, system: str) -> float:
-        return max(self._started.get(id, 0.0), self._back.get((id, system), 0.0))
+        """Return when a node last started, became healthy or lowered its penalty."""
+        return max(self._started.get(id, 0.0), self._recovered_at.get((id, system), 0.0))
 
     def _came_back(self, next_owner: str, system: str) -> float:
+        """Return when a node last returned; a resume counts if it was voted down meanwhile."""
         back = self._recovered(next_owner, system)
         thawed, known = self._thawed.get(next_owner, (0.0, 0))
         machine = self.world[next_owner]
         if machine.node is not None and machine.beliefs.voted_down_incarnation > known:
             return max(back, thawed)
         return back
+
+
+def _health_settings(system: System | None) -> object:
+    """Return the settings on which a node's health for a system depends, in hashable form."""
+    if system is None:
+        return None
+    return system.checks, system.provider, repr(system.config)
 
 
 def _moves(config: Config, system: str) -> set[int]:

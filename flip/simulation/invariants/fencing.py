@@ -13,6 +13,7 @@ from flip.wire.eligibility import ExclusionCause, exclusion_cause
 
 NOTICE = 0.5  # seconds for a running process to disarm a device that protects nothing
 SWITCH = 1.0  # seconds after a change in which an `alive` of the earlier configuration may start
+# The kinds of fault that must never cause a reset.
 PLANNED: tuple[str, ...] = (
     "drain",
     "leave",
@@ -22,8 +23,13 @@ PLANNED: tuple[str, ...] = (
     "pause",
     "slow-hook",
     "no-watchdog",
+    "slow-start",
+    "slow-stop",
+    "fail-start",
+    "crash-unit",
+    "hang-unit",
+    "start-unit",
 )
-PLANNED += ("slow-start", "slow-stop", "fail-start", "crash-unit", "hang-unit", "start-unit")
 
 
 class Fenced(Invariant):
@@ -32,22 +38,25 @@ class Fenced(Invariant):
     - A fenced data point becomes active only on a machine whose device is armed.
     - A machine is not reset if nothing fenced is active on it, once a daemon or guard has been able
       to learn that. A new daemon learns it by running `down`.
-    - A machine is not reset by planned work: if for a whole lease there was no fault other than
+    - A machine is not reset by planned work: if for two leases there was no fault other than
       those in `PLANNED`, its daemon and guard ran, and it reached a majority of the voters.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
+        # The lease and the voters of each fenced data point that is active on a machine.
         self._active: dict[Machine, dict[Point, tuple[float, tuple[str, ...]]]] = {}
-        self._changed: dict[Machine, float] = {}  # its processes, or its hooks
-        self._disturbed = 0.0
+        self._changed: dict[Machine, float] = {}  # when its processes or hooks last changed
+        self._disturbed = 0.0  # the time of the last unplanned fault or process change
         self._unplanned = 0  # faults that have begun and not ended
 
     def fault(self, text: str, began: bool) -> None:
         """Record a fault that may keep an owner from renewing."""
         if text.partition(" ")[0] not in PLANNED:
             self._disturbed = self.world.now
-            self._unplanned += (1 if began else -1) if "-" in text.rpartition("@")[2] else 0
+            has_end = "-" in text.rpartition("@")[2]  # "KIND TARGET@BEGIN-END"
+            if has_end:
+                self._unplanned += 1 if began else -1
 
     def process_changed(self, machine: Machine) -> None:
         """Record a start or a failure; a stop also counts on the other machines, as a voter's."""
@@ -82,6 +91,7 @@ class Fenced(Invariant):
             raise self.violated(f"{machine.id} is reset although nothing has failed")
 
     def _could_disarm(self, machine: Machine) -> bool:
+        """Return whether a machine has had the time and the means to disarm its device."""
         if not machine.running or machine.guards_starve or machine.failing or machine.hanging:
             return False
         if machine.guarded_hooks or machine.running_hooks or machine.watchdog.arming is None:
@@ -91,6 +101,7 @@ class Fenced(Invariant):
         return waited > NOTICE + CALLS * machine.slowness and not frozen
 
     def _could_renew(self, machine: Machine, lease: float, voters: tuple[str, ...]) -> bool:
+        """Return whether nothing has kept a machine from renewing a lease with these voters."""
         world = self.world
         truth = self.truth
         if self._unplanned or truth.lossy or world.now - self._disturbed <= 2 * lease:
@@ -98,7 +109,7 @@ class Fenced(Invariant):
         if not machine.running or any(guard.frozen for guard in machine.guards.values()):
             return False
         reached = [world[id] for id in truth.ids(truth.neighbours(machine.id)) if id in voters]
-        quick = all(one.slowness <= WORK for one in (machine, *reached))
+        quick = all(host.slowness <= WORK for host in (machine, *reached))
         return quick and 2 * len(reached) > len(voters)
 
 
@@ -110,5 +121,7 @@ def lacks_device(machine: Machine, name: str) -> bool:
 def is_fenced(truth: GroundTruth, machine: Machine, name: str) -> bool:
     """Return whether whatever a machine acquires now in a system must be fenced."""
     periods = truth.configs.periods(machine)
-    recent = (one.config for one in periods if one.until > truth.world.now - SWITCH)
-    return all(name in one.systems and one.systems[name].fence is not None for one in recent)
+    recent = (period.config for period in periods if period.until > truth.world.now - SWITCH)
+    return all(
+        name in config.systems and config.systems[name].fence is not None for config in recent
+    )

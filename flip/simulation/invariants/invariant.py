@@ -10,7 +10,8 @@ from flip.simulation.world import Violation, World
 class Invariant(WorldObserver):
     """A property that must hold after every step; otherwise a `Violation` ends the run.
 
-    An invariant does work only after an event that could violate it.
+    An invariant does work only after an event that could violate it. A check that it
+    schedules in the world's agenda raises the violation too, and otherwise returns False.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:

@@ -33,12 +33,12 @@ class Isolated(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._epoch = -1
-        self._due = 0.0
-        self._since: dict[str, float] = {}
-        self._stretch: dict[str, int] = {}
+        self._epoch = -1  # `GroundTruth.epoch` at the last check
+        self._due = 0.0  # the earliest deadline
+        self._since: dict[str, float] = {}  # when each machine's process last changed
+        self._stretch: dict[str, int] = {}  # each machine's largest probe stretch while isolated
         self._pace: dict[str, float] = {}  # real seconds per second of each machine's clock
-        self._answer = 0.0  # longest possible wait for an ack so far in this run, in seconds
+        self._longest_answer = 0.0  # the longest possible wait for an ack so far, in seconds
 
     def process_changed(self, machine: Machine) -> None:
         """Restart the timer of a process that has just started or resumed."""
@@ -48,7 +48,8 @@ class Isolated(Invariant):
         """Check again after a change, or when the earliest deadline has passed."""
         if self._epoch != self.truth.epoch or now > self._due:
             self._epoch = self.truth.epoch
-            self._answer = max(self._answer, 2 * self.truth.answer_time)  # an indirect probe
+            # An indirect probe needs two round trips.
+            self._longest_answer = max(self._longest_answer, 2 * self.truth.answer_time)
             self._check_all()
 
     def _check_all(self) -> None:
@@ -56,9 +57,9 @@ class Isolated(Invariant):
         for id, machine in self.world.machines.items():
             if machine.running and self.truth.isolated(id) and not machine.leaving:
                 alone = self.truth.noticeably_alone(id)
-                self._check(machine, min(alone, self._lasting(machine)))
+                self._check(machine, min(alone, self._running_for(machine)))
 
-    def _lasting(self, machine: Machine) -> float:
+    def _running_for(self, machine: Machine) -> float:
         return self.world.now - self._since.get(machine.id, 0.0)
 
     def _hindered(self, machine: Machine, name: str) -> bool:
@@ -68,32 +69,34 @@ class Isolated(Invariant):
         return machine.hindered or (units and beliefs.is_busy(name))
 
     def _check(self, machine: Machine, alone: float) -> None:
+        """Check a machine that has been isolated for `alone` seconds, and set the next deadline."""
         config = self.truth.configs.slowest
         stretch = machine.beliefs.probe_multiplier
         pace = 1 / (1 + machine.drift)
         if alone >= SLACK:  # detection takes longer if local health worsens in the meantime
             stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
             pace = max(pace, self._pace.get(machine.id, pace))
-        self._stretch[machine.id], self._pace[machine.id] = stretch, pace
+        self._stretch[machine.id] = stretch
+        self._pace[machine.id] = pace
         probe = config.ping_timeout * stretch * pace
-        answered = max(2 * config.ping_timeout * pace, min(self._answer, probe))
-        knows = rotation(config) * pace + probe + answered + SLACK
-        if alone > knows and machine.beliefs.has_quorum:
+        answered = max(2 * config.ping_timeout * pace, min(self._longest_answer, probe))
+        notice_bound = rotation(config) * pace + probe + answered + SLACK
+        if alone > notice_bound and machine.beliefs.has_quorum:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
             )
-        due = [knows]
+        bounds = [notice_bound]
         for system in machine.config.systems.values():
             if system.on_isolation == "release" and not self._hindered(machine, system.name):
                 hooks = queueing(system, (machine,))
-                empty = knows + (config.ping_timeout + hooks) * pace
+                release_bound = notice_bound + (config.ping_timeout + hooks) * pace
                 held = [datum for name, datum in machine.served if name == system.name]
-                if alone > empty and held:
+                if alone > release_bound and held:
                     raise self.violated(
                         f"{machine.id} still serves {held} after {alone:.3f} s of isolation"
                     )
-                due.append(empty)
-        later = [seconds for seconds in due if seconds >= alone]
+                bounds.append(release_bound)
+        later = [seconds for seconds in bounds if seconds >= alone]
         wait = min(later) - alone if later else config.ping_timeout
         self._due = min(self._due, self.world.now + wait + SLACK)
 
@@ -133,13 +136,13 @@ class LiveNextOwner(Invariant):
             return
         slowest = self.truth.configs.slowest
         bound = detection_bound(slowest, beliefs.probe_multiplier) + rotation(slowest)
-        if self._dead(next_owner) > bound and not self._yields(machine, call, bound):
+        if self._dead_for(next_owner) > bound and not self._yields(machine, call, bound):
             raise self.violated(
                 f"{machine.id} releases {call.datum} to {next_owner}, which has been dead for"
-                f" {self._dead(next_owner):.3f} s"
+                f" {self._dead_for(next_owner):.3f} s"
             )
 
-    def _dead(self, id: str) -> float:
+    def _dead_for(self, id: str) -> float:
         """Return the seconds since a machine stopped running; 0 if it is running."""
         return self.world.now - self._ended.get(id, self.world.now)
 
@@ -147,7 +150,7 @@ class LiveNextOwner(Invariant):
         """Return whether the node is leaving, ineligible, or yielding to a live peer's claim."""
         claims = machine.beliefs.rival_claims((call.system, call.datum))
         record = machine.beliefs.record
-        served = (id for id, phase in claims.items() if phase is not Phase.UNSURE)
-        return any(self._dead(id) <= bound for id in served) or (
+        claimants = (id for id, phase in claims.items() if phase is not Phase.UNSURE)
+        return any(self._dead_for(id) <= bound for id in claimants) or (
             record.status == Status.LEAVING or call.system in record.ineligible
         )

@@ -1,4 +1,8 @@
-"""The rule for outdated nodes (R7), judged by the configurations that the machines really run."""
+"""The rule for outdated nodes (R7), judged by the configurations that the machines really run.
+
+Configurations are ordered by rank: `config_version`, and then the digest. A node is outdated if a
+peer runs a configuration with a higher rank and a different digest.
+"""
 
 from __future__ import annotations
 
@@ -113,11 +117,17 @@ class QuorumSide:
         return any(cannot_read_claims(machine, peer) for peer in rivals)
 
     def _yields_to_earlier_release(self, name: str) -> bool:
+        """Return whether an earlier release of flip keeps outdated nodes from serving a system.
+
+        It does if only such nodes run the newest configuration, because they send no summary of it,
+        or if one of those that run it serves the system, because it would not give way.
+        """
         newest = [peer for peer in self.machines if rank_of(peer.config) == rank_of(self.newest)]
         earlier = [peer for peer in newest if not _has_summaries(peer)]
         return earlier == newest or any(name in peer.config.me.systems for peer in earlier)
 
     def _has_voters(self, claimant: Machine, point: Point) -> bool:
+        """Return whether the connected voters that would grant the request are a majority."""
         granting = [
             voter for voter in self.machines if _grants(voter.config, claimant.config, point)
         ]
@@ -128,11 +138,15 @@ def _grants(voter: Config, claimant: Config, point: Point) -> bool:
     """Return whether a voter's configuration admits a claimant's request (E9)."""
     name, datum = point
     wanted = claimant.systems[name]
-    own = voter.systems.get(name)
-    if own is None or voter.id not in own.voters or claimant.id not in voter.servers_of(name):
+    granted = voter.systems.get(name)
+    if (
+        granted is None
+        or voter.id not in granted.voters
+        or claimant.id not in voter.servers_of(name)
+    ):
         return False
-    is_open = datum in own.points and datum not in own.fenced
-    return is_open and own.voters == wanted.voters and own.lease >= wanted.lease
+    is_open = datum in granted.points and datum not in granted.fenced
+    return is_open and granted.voters == wanted.voters and granted.lease >= wanted.lease
 
 
 def _has_summaries(machine: Machine) -> bool:
@@ -161,7 +175,8 @@ class OnlyUnchanged(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._newest: dict[Machine, tuple[Rank, float]] = {}  # that each node knows, and since when
+        # For each outdated node: the highest rank that it knows of, and since when.
+        self._newest: dict[Machine, tuple[Rank, float]] = {}
 
     def process_changed(self, machine: Machine) -> None:
         """Forget what an earlier run knew."""

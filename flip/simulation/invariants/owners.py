@@ -69,20 +69,24 @@ class Overlaps(Invariant):
         self.total = 0.0
         self.limit: float | None = None
         self._owners: defaultdict[Point, set[str]] = defaultdict(set)
-        self._shared: set[Point] = set()
+        self._shared: set[Point] = set()  # single-owner data points with several owners
         self._epoch = -1
         self._changed = False
         self._pairs: dict[_Pair, float] = {}  # the start time of each overlap
         # The start times of the running hooks, by machine.
         self._hooks: defaultdict[str, dict[Point, float]] = defaultdict(dict)
         self._aware: dict[_Pair, tuple[float, float]] = {}  # known since when; backlog in seconds
-        self._broken = self._lossy = False  # `_broken`: a fault started or ended in this step
+        self._fault_changed = False  # whether a fault started or ended in this step
+        self._lossy = False
         self._resent_by = 0.0  # the time by which every lost ping has been resent
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Track the owners of each data point."""
         owners = self._owners[point]
-        (owners.add if serves else owners.discard)(machine.id)
+        if serves:
+            owners.add(machine.id)
+        else:
+            owners.discard(machine.id)
         # Not the many owners of a replicated data point, which would be slow to pair.
         if len(owners) > 1 and (point in self._shared or self.truth.single(point, machine)):
             self._shared.add(point)
@@ -92,7 +96,9 @@ class Overlaps(Invariant):
 
     def reconfigured(self, machine: Machine) -> None:
         """Recompute the overlaps, because a replicated system may have become single-owner."""
-        self._aware = {pair: one for pair, one in self._aware.items() if machine.id not in pair}
+        self._aware = {
+            pair: awareness for pair, awareness in self._aware.items() if machine.id not in pair
+        }
         self._shared |= {point for point in machine.served if len(self._rivals(point)) > 1}
         self._changed = True
 
@@ -106,15 +112,15 @@ class Overlaps(Invariant):
 
     def fault(self, text: str, began: bool) -> None:
         """Recheck for packet loss at the end of this step."""
-        self._broken = True
+        self._fault_changed = True
 
     def stepped(self, now: float) -> None:
         """Update and measure the current overlaps."""
-        if self._broken:
-            self._broken = False
-            was = self._lossy
+        if self._fault_changed:
+            self._fault_changed = False
+            was_lossy = self._lossy
             self._lossy = self.truth.lossy
-            if was and not self._lossy:
+            if was_lossy and not self._lossy:
                 self._resent_by = now + STRETCH * self.truth.configs.slowest.ping_timeout / TRIES
         if self._changed or self._epoch != self.truth.epoch:
             self._changed = False
@@ -126,10 +132,10 @@ class Overlaps(Invariant):
     def _find_pairs(self) -> None:
         before = self._pairs
         self._pairs = {
-            (point, one, two): before.get((point, one, two), self.world.now)
+            (point, first, second): before.get((point, first, second), self.world.now)
             for point in sorted(self._shared)
-            for one, two in combinations(self._rivals(point), 2)
-            if self._both_run(one, two) and self.truth.mutual(one, two)
+            for first, second in combinations(self._rivals(point), 2)
+            if self._both_run(first, second) and self.truth.mutual(first, second)
         }
         for pair in before.keys() - self._pairs.keys():
             self.total += self.world.now - before[pair]
@@ -139,38 +145,41 @@ class Overlaps(Invariant):
         """Return the owners whose own configuration allows no second one."""
         return sorted(id for id in self._owners[point] if self.truth.single(point, self.world[id]))
 
-    def _both_run(self, one: str, two: str) -> bool:
-        both = self.world.machines[one], self.world.machines[two]
+    def _both_run(self, first: str, second: str) -> bool:
+        both = self.world.machines[first], self.world.machines[second]
         return all(machine.running and not machine.guards_starve for machine in both)
 
     def _measure(self) -> None:
         now = self.world.now
         for pair, since in self._pairs.items():
-            (_, datum), one, two = pair
+            (_, datum), first, second = pair
             self.longest = max(self.longest, now - since)
             if self.limit is not None and now - since > self.limit:
                 raise self.violated(
-                    f"{one} and {two} have both served {datum} for {now - since:.3f} s"
+                    f"{first} and {second} have both served {datum} for {now - since:.3f} s"
                 )
             if self.truth.lossy or now < self._resent_by or not self._known(pair):
                 self._aware.pop(pair, None)
                 continue
             if pair not in self._aware:
-                self._aware[pair] = now, max(map(self._waits, (one, two)))
-            since_known, waits = self._aware[pair]
+                self._aware[pair] = now, max(map(self._backlog, (first, second)))
+            since_known, backlog = self._aware[pair]
             known = now - since_known
-            if known > self._bound(pair) + waits:
+            if known > self._bound(pair) + backlog:
                 raise self.violated(
-                    f"{one} and {two} both serve {datum} {known:.3f} s after noticing the conflict"
+                    f"{first} and {second} both serve {datum} {known:.3f} s"
+                    " after noticing the conflict"
                 )
 
     def _known(self, pair: _Pair) -> bool:
-        point, one, two = pair
-        return self._knows(one, two, point) and self._knows(two, one, point)
+        """Return whether both machines of an overlap know of it, and are able to end it."""
+        point, first, second = pair
+        return self._knows(first, second, point) and self._knows(second, first, point)
 
     def _knows(self, id: str, other: str, point: Point) -> bool:
+        """Return whether the node `id` knows of the other's claim, and is able to act on it."""
         machine = self.world.machines[id]
-        if machine.node is None or self._fails(machine, point[1]):
+        if machine.node is None or self._cannot_release(machine, point[1]):
             return False
         beliefs = machine.beliefs
         return (
@@ -181,26 +190,29 @@ class Overlaps(Invariant):
             and beliefs.reaches(other)
         )
 
-    def _fails(self, machine: Machine, datum: str) -> bool:
+    def _cannot_release(self, machine: Machine, datum: str) -> bool:
         key = "down", datum
         if key in machine.failing or key in machine.hanging or machine.beliefs.awaits_retry(datum):
             return True
         if machine.services.hindered:
             return True
+        # A hook that started before this time has overrun.
         latest = self.world.now - machine.hook_time.longest
         return (
             bool(machine.running_hooks)
             and min(self._hooks[machine.id].values(), default=latest) < latest
         )
 
-    def _waits(self, id: str) -> float:
+    def _backlog(self, id: str) -> float:
+        """Return the seconds that a slow machine needs for its queued calls and a few more."""
         machine = self.world.machines[id]
         waiting = machine.reactor.waiting if machine.reactor is not None else 0
         return machine.slowness * (waiting + CALLS)
 
     def _bound(self, pair: _Pair) -> float:
-        (name, _), one, two = pair
-        both = self.world.machines[one], self.world.machines[two]
+        """Return the seconds that two nodes have to end an overlap, without `_backlog`."""
+        (name, _), first, second = pair
+        both = self.world.machines[first], self.world.machines[second]
         systems = [machine.config.systems[name] for machine in both]
         rounds = max(1 + len(system.data) // system.hook_concurrency for system in systems)
         longest = max(machine.hook_time.longest for machine in both)
@@ -257,14 +269,15 @@ class Exclusive(Invariant):
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._owners: defaultdict[Point, set[str]] = defaultdict(set)  # in an exclusive system
-        self._names: defaultdict[str, set[_Holding]] = defaultdict(set)  # those, by resource
-        self._resources: dict[_Holding, frozenset[str]] = {}  # and the reverse
-        self._kernels: set[_Holding] = set()  # those whose lease the kernel enforces
-        self._exempt: set[_Holding] = set()
-        self._ungranted: dict[_Holding, float] = {}  # since when its node has had time to react
+        self._holdings_of: defaultdict[str, set[_Holding]] = defaultdict(set)  # by resource
+        self._resources: dict[_Holding, frozenset[str]] = {}  # the resources of each holding
+        self._kernel_enforced: set[_Holding] = set()  # by address lifetime or fence
+        self._exempt: set[_Holding] = set()  # served while neither flip nor its guard ran
+        # The holdings from before their system became exclusive, and when their timer started.
+        self._ungranted: dict[_Holding, float] = {}
         self._guarded: dict[str, float] = {}  # since when each exempt machine is guarded again
         self._unguarded_since: dict[Point, float] = {}
-        self._unguarded = 0.0
+        self._unguarded = 0.0  # the seconds of the overlaps that have ended
 
     def reconfigured(self, machine: Machine) -> None:
         """Follow the machine's data points into and out of exclusive systems."""
@@ -277,6 +290,7 @@ class Exclusive(Invariant):
                 self._await_grant(machine, point)
 
     def _await_grant(self, machine: Machine, point: Point) -> None:
+        """Exempt a data point that has become exclusive until its node has had time to react."""
         self._ungranted[machine.id, point] = since = self.world.now
         system = self._system(machine, point[0])
         allowed = system.lease / (1 - DRIFT) + self._cleanup_time(machine, point[0])
@@ -317,10 +331,10 @@ class Exclusive(Invariant):
         self._owners[point].add(machine.id)
         self._resources[holding] = resources(system, point[1])
         for resource in self._resources[holding]:
-            self._names[resource].add(holding)
+            self._holdings_of[resource].add(holding)
         if not system.runs_programs or is_fenced(self.truth, machine, point[0]):
-            self._kernels.add(holding)
-        if not self._promised(machine, point):
+            self._kernel_enforced.add(holding)
+        if not self._is_enforced(machine, point):
             self._exempt.add(holding)
 
     def _drop(self, machine: Machine, point: Point) -> None:
@@ -328,8 +342,8 @@ class Exclusive(Invariant):
         if holding in self._resources:
             self._owners[point].discard(machine.id)
             for resource in self._resources.pop(holding):
-                self._names[resource].discard(holding)
-            self._kernels.discard(holding)
+                self._holdings_of[resource].discard(holding)
+            self._kernel_enforced.discard(holding)
             self._exempt.discard(holding)
             self._ungranted.pop(holding, None)
             self._check(point)
@@ -337,7 +351,7 @@ class Exclusive(Invariant):
     def _check_other_names(self, machine: Machine, point: Point) -> None:
         """Check that no machine holds a new owner's resource under a former or later name."""
         for resource in sorted(self._resources[machine.id, point]):
-            for id, (name, datum) in sorted(self._names[resource]):
+            for id, (name, datum) in sorted(self._holdings_of[resource]):
                 system = machine.config.systems.get(name)
                 listed = system is not None and datum in system.points
                 if id == machine.id or (listed and resource in resources(system, datum)):
@@ -358,12 +372,12 @@ class Exclusive(Invariant):
             if exempt and machine.id not in self._guarded:
                 self._guarded[machine.id] = since = self.world.now
                 for name in {name for name, _ in exempt}:
-                    look = partial(self._end_exemption, machine, name, since)
-                    self.world.schedule(self._cleanup_time(machine, name), look)
+                    end_exemption = partial(self._end_exemption, machine, name, since)
+                    self.world.schedule(self._cleanup_time(machine, name), end_exemption)
             return
         self._guarded.pop(machine.id, None)
         for point in sorted(machine.served):
-            if (machine.id, point) in self._resources and not self._promised(machine, point):
+            if (machine.id, point) in self._resources and not self._is_enforced(machine, point):
                 self._exempt.add((machine.id, point))
                 self._check(point)
 
@@ -377,18 +391,20 @@ class Exclusive(Invariant):
         return (evicted + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.slowness
 
     def _end_exemption(self, machine: Machine, name: str, since: float) -> bool:
-        fails = machine.hindered
-        if self._guarded.get(machine.id) == since and not fails:
+        is_hindered = machine.hindered
+        if self._guarded.get(machine.id) == since and not is_hindered:
             for point in sorted(machine.served):
                 if point[0] == name:
                     self._exempt.discard((machine.id, point))
                     self._check(point)
         return False
 
-    def _promised(self, machine: Machine, point: Point) -> bool:
-        return machine.guarded or (machine.id, point) in self._kernels
+    def _is_enforced(self, machine: Machine, point: Point) -> bool:
+        """Return whether flip, its guard or the kernel would end a holding with its lease."""
+        return machine.guarded or (machine.id, point) in self._kernel_enforced
 
     def _check(self, point: Point) -> None:
+        """Check that at most one owner is not exempt, and measure the exempt overlaps."""
         owners = self._owners[point]
         bound = [id for id in sorted(owners) if self._is_bound(id, point)]
         if len(bound) > 1:
@@ -404,10 +420,11 @@ class Exclusive(Invariant):
         return (id, point) in self._resources and (id, point) not in self._ungranted
 
     def binds(self, id: str, point: Point) -> bool:
-        """Return `leases`, unless the machine is exempt."""
+        """Return whether a machine serves a data point under a lease, and is not exempt."""
         return self.leases(id, point) and self._is_bound(id, point)
 
     def _is_bound(self, id: str, point: Point) -> bool:
+        """Return whether neither exemption applies to a holding."""
         return (id, point) not in self._exempt and (id, point) not in self._ungranted
 
 
@@ -449,8 +466,8 @@ class LeaseStability(Invariant):
         calm = self.truth.calm
         system = machine.config.systems[call.system]
         machines = self.world.machines.values()
-        involved = (one for one in machines if one is machine or one.id in system.voters)
-        quick = all(one.slowness <= WORK for one in involved)
+        involved = (host for host in machines if host is machine or host.id in system.voters)
+        quick = all(host.slowness <= WORK for host in involved)
         if calm > self.truth.former_leases.lease(system) and not self.truth.lossy and quick:
             raise self.violated(
                 f"{machine.id} releases {call.datum} because its lease was not renewed in time,"

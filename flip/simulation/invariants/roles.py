@@ -1,4 +1,9 @@
-"""The invariant of the systems that follow a primary (R11)."""
+"""The invariant of the systems that follow a primary (R11).
+
+A role check passes on the primary of a replicated service. Each acquisition by a new primary begins
+a term. `_History` follows the true results of the checks, and `FollowsPrimary` judges the nodes
+by it.
+"""
 
 from __future__ import annotations
 
@@ -29,8 +34,10 @@ class _History:
 
     :ivar passed: when each role check could last pass.
     :ivar owner: the machine that acquired last, while its role check has certainly passed since.
+    :ivar since: when the time that a quorum needs to learn of `owner` last restarted.
     :ivar settled: whether a quorum has had time to learn of `owner`, and no primary has missed it.
     :ivar overlaps: since when each has been able to reach `owner`, and has certainly passed.
+    :ivar barred: the machines that have passed beside `owner` for longer than `OVERLAP`.
     :ivar appointed: the machines that an operator has named since the last acquisition.
     :ivar denied: when each role check could last give a result that counts as a standby.
     :ivar known: since when a majority has reported each serving machine as the latest owner.
@@ -99,7 +106,9 @@ class FollowsPrimary(Invariant):
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
         """Record an operator's choice, which only `flip move` can put into a record."""
-        for name, history in self._histories.items() if change.member == machine.id else ():
+        if change.member != machine.id:
+            return
+        for name, history in self._histories.items():
             term = role_report(change.record, name).term
             if term.appointed and term != role_report(change.record_before, name).term:
                 history.forgive(term.owner)
@@ -108,11 +117,11 @@ class FollowsPrimary(Invariant):
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         """Allow a primary that sees the owner fail to begin a term, ahead of its first hook."""
-        for history in self._histories.values() if not after.present else ():
-            passed = history.passed.get(machine.id, -math.inf)
-            if member == history.owner and self.world.now - passed < self._notice_time(
-                history, machine
-            ):
+        if after.present:
+            return
+        for history in self._histories.values():
+            since_passed = self.world.now - history.passed.get(machine.id, -math.inf)
+            if member == history.owner and since_passed < self._notice_time(history, machine):
                 history.since = self.world.now
                 history.settled = False
 
@@ -123,7 +132,10 @@ class FollowsPrimary(Invariant):
             self._sample()
 
     def _sample(self) -> None:
-        systems = {name: one for name, one in self.world.base.systems.items() if one.role_check}
+        """Update each history; a changed role check or a lost disk starts a new one."""
+        systems = {
+            name: system for name, system in self.world.base.systems.items() if system.role_check
+        }
         if not systems and not self._histories:
             return
         disks_lost = sum(machine.disks_lost for machine in self.world.machines.values())
@@ -141,6 +153,7 @@ class FollowsPrimary(Invariant):
         self._disks_lost = disks_lost
 
     def _servers(self, history: _History) -> Iterator[Machine]:
+        """Yield the machines that serve the system with the role check of this history."""
         name = history.settings.name
         check = history.settings.role_check
         for machine in self.world.machines.values():
@@ -149,23 +162,30 @@ class FollowsPrimary(Invariant):
                 yield machine
 
     def _follow(self, history: _History) -> None:
+        """Update a history from the present results of the role checks."""
         now = self.world.now
         name = history.settings.name
-        results = {one.id: role_passes(one, name) for one in self._servers(history)}
+        results = {server.id: role_passes(server, name) for server in self._servers(history)}
         history.passed |= {id: now for id, passes in results.items() if passes is not False}
         passing = {id for id, passes in results.items() if passes}
         self._follow_replacements(history)
         self._follow_demotions(history, results.keys())
-        listing = (one for one in self.truth.running() if name in one.config.me.systems)
-        if history.owner not in passing or any(one.id not in results for one in listing):
+        listing = (machine for machine in self.truth.running() if name in machine.config.me.systems)
+        if history.owner not in passing or any(machine.id not in results for machine in listing):
             history.replace_owner(None, now)
-        if history.owner is None:
-            return
-        owner = self.world[history.owner]
+        if history.owner is not None:
+            self._follow_owner(history, history.owner, results.keys(), passing)
+
+    def _follow_owner(
+        self, history: _History, owner_id: str, servers: Collection[str], passing: Collection[str]
+    ) -> None:
+        """Record when the owner is settled, and bar the servers that keep passing beside it."""
+        now = self.world.now
+        owner = self.world[owner_id]
         if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.working):
             history.since = now
         history.settled |= now - history.since > self.truth.settling
-        together = [id for id in results if self._in_touch(id, history.owner)]
+        together = [id for id in servers if self._in_touch(id, owner_id)]
         history.overlaps = {id: history.overlaps.get(id, now) for id in together if id in passing}
         for id in together:
             settled = self._notice_time(history, self.world[id]) + self.truth.settling
@@ -173,6 +193,7 @@ class FollowsPrimary(Invariant):
                 history.barred.add(id)
 
     def _follow_replacements(self, history: _History) -> None:
+        """Record which owners a majority knows of, and which former ones they have replaced."""
         now = self.world.now
         name = history.settings.name
         witnesses = [machine for machine in self.truth.running() if machine.disk.working]
@@ -195,6 +216,7 @@ class FollowsPrimary(Invariant):
                 history.served.add(id)
 
     def _follow_demotions(self, history: _History, servers: Collection[str]) -> None:
+        """Forgive the machines that may have seen themselves demoted, or are no servers."""
         name = history.settings.name
         check = history.settings.role_check
         assert check is not None
@@ -231,6 +253,7 @@ class FollowsPrimary(Invariant):
             self._check_abdication(self._histories[system], machine)
 
     def _check_abdication(self, history: _History, machine: Machine) -> None:
+        """Check that an owner gives up its role only after an answer or for a successor."""
         name = history.settings.name
         if machine.node is None or machine not in self._servers(history):
             return
@@ -238,24 +261,25 @@ class FollowsPrimary(Invariant):
         if not (beliefs.holds(name) and beliefs.has_quorum and beliefs.is_excluded_by_role(name)):
             return
         self._follow(history)
-        own = beliefs.role_report(machine.id, name).term
-        if own.owner != machine.id or self._may_be_standby(history, machine):
+        own_term = beliefs.role_report(machine.id, name).term
+        if own_term.owner != machine.id or self._may_be_standby(history, machine):
             return
         latest = beliefs.term(name)
         if latest.appointed and latest.owner != machine.id:
             return  # `flip move` has just run on this node
-        if any(beliefs.role_report(id, name).term > own for id in beliefs.peers):
+        if any(beliefs.role_report(id, name).term > own_term for id in beliefs.peers):
             return
         if not set(_primaries_known_to(machine, name)) - history.replaced - history.barred:
             raise self.violated(f"{machine.id} gives up {name} without an answer or a successor")
 
     def _in_touch(self, id: str, owner: str) -> bool:
-        one = self.world[id]
-        two = self.world[owner]
-        if id == owner or self.truth.lossy or not (one.running and two.running):
+        """Return whether a different node and the owner work and can exchange their roles."""
+        peer = self.world[id]
+        holder = self.world[owner]
+        if id == owner or self.truth.lossy or not (peer.running and holder.running):
             return False
-        able = (each.disk.working and not (each.leaving or each.blind) for each in (one, two))
-        return all(able) and one.beliefs.ready and self.truth.mutual(id, owner)
+        able = (host.disk.working and not (host.leaving or host.blind) for host in (peer, holder))
+        return all(able) and peer.beliefs.ready and self.truth.mutual(id, owner)
 
     def _notice_time(self, history: _History, machine: Machine) -> float:
         """Return the seconds for a check's result to change; stalls may excuse `fall` failures."""

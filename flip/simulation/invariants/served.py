@@ -85,8 +85,8 @@ class Served(Invariant):
         self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
         self._sides: dict[frozenset[str], float] = {}  # when each was last the quorum
-        self._runs: list[object] = []  # the connected nodes and their digests
-        self._runs_changed = 0.0
+        self._members: list[object] = []  # the connected nodes and their digests
+        self._members_changed = 0.0
         self._next = 0.0
 
     def reconfigured(self, machine: Machine) -> None:
@@ -95,7 +95,9 @@ class Served(Invariant):
             return
         before = self.truth.configs.previous(machine)
         after = machine.config
-        same = {name for name, one in after.systems.items() if before.systems.get(name) == one}
+        same = {
+            name for name, system in after.systems.items() if before.systems.get(name) == system
+        }
         self._since = {
             (point, problem): since
             for (point, problem), since in self._since.items()
@@ -126,10 +128,10 @@ class Served(Invariant):
         machines = [] if self.truth.lossy or now < self.truth.arrived else self._side()
         before = self._since
         self._since = {}
-        runs: list[object] = [(machine.node, machine.config.digest) for machine in machines]
-        if runs != self._runs:
-            self._runs = runs
-            self._runs_changed = now
+        members: list[object] = [(machine.node, machine.config.digest) for machine in machines]
+        if members != self._members:
+            self._members = members
+            self._members_changed = now
         if not machines:
             return
         if not self.world.network.udp_only:
@@ -139,31 +141,49 @@ class Served(Invariant):
             self._points = _points(side.newest)
             before = {}
         self._prevailing = side.newest
-        for name, system in side.newest.systems.items():
-            problems = sorted(set(self._problems(side, name)))
-            if not problems or self._is_hindered(machines, system):
+        for name in side.newest.systems:
+            self._check_system(side, name, before)
+
+    def _check_system(
+        self, side: QuorumSide, name: str, before: dict[tuple[Point, str], float]
+    ) -> None:
+        """Time each problem that nothing excuses; `before` has the earlier start times."""
+        now = self.world.now
+        system = side.newest.systems[name]
+        problems = sorted(set(self._problems(side, name)))
+        if not problems or self._is_hindered(side.machines, system):
+            return
+        for point, problem in problems:
+            if self._awaits_rollout(side, point, problem) or not self._can_serve(side, point):
                 continue
-            for point, problem in problems:
-                if self._awaits_rollout(side, point, problem) or not self._can_serve(side, point):
-                    continue
-                since = self._since[point, problem] = before.get((point, problem), now)
-                if now - since > self._bound(system, machines):
-                    raise self.violated(
-                        f"{point[1]} of {name} has been {problem} for {now - since:.3f} s"
-                    )
+            since = self._since[point, problem] = before.get((point, problem), now)
+            if now - since > self._bound(system, side.machines):
+                raise self.violated(
+                    f"{point[1]} of {name} has been {problem} for {now - since:.3f} s"
+                )
 
     def _problems(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
         """Yield each unserved, doubly served or misplaced data point, with a description."""
         machines = side.machines
-        points = self._points[name]
-        for point in points.difference(*(machine.served for machine in machines)):
-            excused = self._answered(point, machines) or self._awaits_absent_holder(point, machines)
-            excused = excused or any(_is_left_alone(machine, point) for machine in machines)
-            excused = excused or self._is_mac_in_use(point, side.outdated)
-            if not excused and not self._has_former_name(point, side.outdated):
+        for point in self._points[name].difference(*(machine.served for machine in machines)):
+            if not self._may_be_unserved(side, point):
                 yield point, UNSERVED
-        if not self.truth.single((name, ""), *machines):
-            return
+        if self.truth.single((name, ""), *machines):  # only the system's name matters
+            yield from self._wrong_owners(side, name)
+
+    def _may_be_unserved(self, side: QuorumSide, point: Point) -> bool:
+        return (
+            self._is_in_conflict(point, side.machines)
+            or self._awaits_absent_holder(point, side.machines)
+            or any(_is_left_alone(machine, point) for machine in side.machines)
+            or self._is_mac_in_use(point, side.outdated)
+            or self._has_former_name(point, side.outdated)
+        )
+
+    def _wrong_owners(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
+        """Yield each doubly served or misplaced data point of a single-owner system."""
+        machines = side.machines
+        points = self._points[name]
         owners: dict[str, Machine] = {}
         penalties = {
             machine.id: advertised_penalty(machine, name)
@@ -208,14 +228,14 @@ class Served(Invariant):
         wanted = resources(self._prevailing.systems[point[0]], point[1])
         return any(
             self.truth.unleased.any_since(
-                self.world[id], wanted, self._heard(machine.id, id) - CALM
+                self.world[id], wanted, self._last_together(machine.id, id) - CALM
             )
             for machine in side
             for id in machine.beliefs.awaited_holders(point)
             if not machine.beliefs.state(id).present
         )
 
-    def _heard(self, *ids: str) -> float:
+    def _last_together(self, *ids: str) -> float:
         """Return when some machines were last part of the same quorum."""
         return max((at for side, at in self._sides.items() if side.issuperset(ids)), default=0.0)
 
@@ -236,7 +256,7 @@ class Served(Invariant):
             if not wanted.isdisjoint(resources(self.truth.configs.system(machine, name), datum))
         }
 
-    def _answered(self, point: Point, side: Collection[Machine]) -> bool:
+    def _is_in_conflict(self, point: Point, side: Collection[Machine]) -> bool:
         """Return whether `on_conflict` blocks an address because another host has it."""
         addressing = self._prevailing.systems[point[0]].addressing
         if addressing is None or addressing.on_conflict != "wait":
@@ -265,7 +285,7 @@ class Served(Invariant):
 
     def _is_hindered(self, side: Collection[Machine], system: System) -> bool:
         """Return whether a fault keeps a system's servers or lease voters from working."""
-        servers = [one for one in side if system.name in one.config.me.systems]
+        servers = [machine for machine in side if system.name in machine.config.me.systems]
         if any(self._impaired(machine, system) for machine in servers):
             return True
         return system.exclusive and any(map(_cannot_vote, side))
@@ -282,20 +302,23 @@ class Served(Invariant):
         return len(excused) < len(acquirers) and not is_selected
 
     def _awaits_rollout(self, side: QuorumSide, point: Point, problem: str) -> bool:
+        """Return whether a new revision may still be spreading to the outdated nodes."""
         if not (side.outdated and side.newest.revision):
             return False
         name, datum = point
         systems = [machine.config.systems.get(name) for machine in side.outdated]
         is_new = any(system is None or datum not in system.points for system in systems)
         wait = VACANCY if problem == UNSERVED and not is_new else ROLLOUT
-        return self.world.now - self._runs_changed < wait
+        return self.world.now - self._members_changed < wait
 
     def _impaired(self, machine: Machine, system: System) -> bool:
         """Return whether a machine's hooks, guard or failure detector are impaired."""
         if machine.hindered or machine.slow or machine.blind:
             return True
         beliefs = machine.beliefs
-        if beliefs.has_failures(system.name) or any(one.frozen for one in machine.guards.values()):
+        if beliefs.has_failures(system.name) or any(
+            guard.frozen for guard in machine.guards.values()
+        ):
             return True
         # a hook started before this time is hung
         latest = self.world.now - machine.hook_time.longest
@@ -306,6 +329,7 @@ class Served(Invariant):
         )
 
     def _bound(self, system: System, side: Collection[Machine]) -> float:
+        """Return the seconds for which a problem may last."""
         lease = 0.0
         addressing = system.addressing
         if system.exclusive:

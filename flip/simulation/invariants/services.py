@@ -1,4 +1,8 @@
-"""Invariants for services, judged by the state of each unit on each host."""
+"""Invariants for services, judged by the state of each unit on each host.
+
+A service is a stack of systemd units, with the data point's VIPs on top. In `unit_changed`, `call`
+is the hook that has caused the change; it is None for a fault or an operator.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +39,8 @@ class ServiceOrder(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._damaged: set[tuple[str, Point]] = set()
-        self._abandoned: set[tuple[str, Point]] = set()  # the last exception
+        self._damaged: set[tuple[str, Point]] = set()  # a unit has crashed, hung or been stopped
+        self._abandoned: set[tuple[str, Point]] = set()  # released by the guard on its own
         self._orphans: set[tuple[str, str]] = set()  # the guards whose daemon has died
 
     def process_changed(self, machine: Machine) -> None:
@@ -51,10 +55,11 @@ class ServiceOrder(Invariant):
             system = self.truth.configs.system(machine, call.system)
             guarded = system is not None and system.exclusive
             alone = not machine.running or machine.beliefs.lease_expired(point)
-            former = (machine.id, machine.guard_lock_holder) in self._orphans
-            (self._abandoned.add if guarded and (alone or former) else self._abandoned.discard)(
-                (machine.id, point)
-            )
+            is_orphan = (machine.id, machine.guard_lock_holder) in self._orphans
+            if guarded and (alone or is_orphan):
+                self._abandoned.add((machine.id, point))
+            else:
+                self._abandoned.discard((machine.id, point))
 
     def unit_changed(
         self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
@@ -69,19 +74,28 @@ class ServiceOrder(Invariant):
             return
         if (call.system, call.datum) != point and not _remembers(machine):
             return
-        at = unit.stack.index(unit.name)
-        services = machine.services
-        damaged = (machine.id, point) in self._damaged
         if unit.state is UnitState.ACTIVATING:
-            missing = [one for one in unit.stack[:at] if not services[one].works]
-            if missing and not damaged:
-                raise self.violated(f"{machine.id} starts {unit.name} without {missing[0]}")
-            return
-        above = [one for one in unit.stack[at + 1 :] if services[one].point == point]
+            self._check_start(machine, unit, point)
+        else:
+            self._check_stop(machine, unit, point, call)
+
+    def _check_start(self, machine: Machine, unit: SimulatedUnit, point: Point) -> None:
+        earlier = unit.stack[: unit.stack.index(unit.name)]
+        missing = [name for name in earlier if not machine.services[name].works]
+        if missing and (machine.id, point) not in self._damaged:
+            raise self.violated(f"{machine.id} starts {unit.name} without {missing[0]}")
+
+    def _check_stop(
+        self, machine: Machine, unit: SimulatedUnit, point: Point, call: HookCall
+    ) -> None:
+        position = unit.stack.index(unit.name)
+        services = machine.services
+        above = [name for name in unit.stack[position + 1 :] if services[name].point == point]
         if above:
             raise self.violated(f"{machine.id} stops {unit.name} beneath {above[0]}")
         if call.event == "alive":
-            if not damaged and all(services[one].works for one in unit.stack[:at]):
+            damaged = (machine.id, point) in self._damaged
+            if not damaged and all(services[name].works for name in unit.stack[:position]):
                 raise self.violated(f"{machine.id} restarts {unit.name} without a reason")
         elif point in machine.addressed and (machine.id, point) not in self._abandoned:
             raise self.violated(f"{machine.id} stops {unit.name} under the VIP of {point[1]}")
@@ -100,7 +114,7 @@ class ServiceOrder(Invariant):
         stacks = (unit.stack for unit in machine.services.of(point))
         system = machine.config.systems.get(point[0])
         stack = next(stacks, () if system is None else units_of(system, point[1]))
-        missing = [one for one in stack if not machine.services[one].works]
+        missing = [name for name in stack if not machine.services[name].works]
         if missing and not machine.placement.gone(point) and not self._outdated(machine, point):
             raise self.violated(f"{machine.id} adds the VIP of {point[1]} without {missing[0]}")
 
@@ -111,6 +125,7 @@ class ServiceOrder(Invariant):
 
 
 def _remembers(machine: Machine) -> bool:
+    """Return whether a machine's journal can still know its former data points."""
     return not machine.disks_lost or (
         machine.node is not None and machine.beliefs.journal_was_complete
     )
@@ -135,9 +150,9 @@ class ExclusiveParts(Invariant):
         if call is None or unit.state is not UnitState.ACTIVATING:
             return
         hosts = [
-            one.id
-            for one in self.world.machines.values()
-            if (there := one.services[unit.name].point) and self._exclusive.binds(one.id, there)
+            host.id
+            for host in self.world.machines.values()
+            if (there := host.services[unit.name].point) and self._exclusive.binds(host.id, there)
         ]
         if len(hosts) > 1:
             raise self.violated(f"split brain: {' and '.join(hosts)} run {unit.name}")
@@ -146,11 +161,11 @@ class ExclusiveParts(Invariant):
         """Check the other hosts when a VIP comes up above a service."""
         if has and machine.services.of(point):
             hosts = [
-                one.id
-                for one in self.world.machines.values()
-                if point in one.addressed
-                and not one.placement.gone(point)
-                and self._exclusive.leases(one.id, point)
+                host.id
+                for host in self.world.machines.values()
+                if point in host.addressed
+                and not host.placement.gone(point)
+                and self._exclusive.leases(host.id, point)
             ]
             if len(hosts) > 1:
                 raise self.violated(f"split brain: {' and '.join(hosts)} have {point[1]}")
@@ -181,16 +196,23 @@ class PatientStart(Invariant):
             return False
         if beliefs.next_owner(point) != machine.id:
             return False
-        for peer in self.world.machines.values():  # it may learn of that from a claim (R7)
-            newer = peer.running and peer.config.revision > machine.config.revision
-            if newer and peer.beliefs.claim(point) is Phase.TAKING:
-                return False
-        if any(one.slowness > WORK for one in self.world.machines.values()):
+        if self._is_taken_under_newer_revision(machine, point):
+            return False
+        if any(host.slowness > WORK for host in self.world.machines.values()):
             return False
         # A system that has just ceased to be exclusive is released under its former lease.
         former = self.truth.configs.previous(machine).systems.get(call.system, system)
-        if self.truth.calm > max(one.lease * one.exclusive for one in (system, former)):
+        lease = max(settings.lease if settings.exclusive else 0.0 for settings in (system, former))
+        if self.truth.calm > lease:
             raise self.violated(f"{machine.id} gives up on {unit.name}, which is still starting")
+        return False
+
+    def _is_taken_under_newer_revision(self, machine: Machine, point: Point) -> bool:
+        """Return whether a peer's claim may have told a node that it is outdated (R7)."""
+        for peer in self.world.machines.values():
+            newer = peer.running and peer.config.revision > machine.config.revision
+            if newer and peer.beliefs.claim(point) is Phase.TAKING:
+                return True
         return False
 
 

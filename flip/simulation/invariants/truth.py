@@ -26,8 +26,6 @@ from flip.wire.messages import RESTART_GRACE, Record, RestartState
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
 CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
-
-
 DRIFT = 0.05  # the most by which a clock runs slow
 
 
@@ -59,33 +57,34 @@ class GroundTruth(WorldObserver):
         self.arrived = 0.0
         self.epoch = 0
         self._network_changes = world.network.changes
-        self._bits: dict[str, int] = {}
-        self._sets: dict[str, int] = {}  # by machine ID: the running machines it reaches directly
-        self._running = 0
-        self._known = -1  # the epoch for which the masks above are valid
-        # the machines each one reaches, as of epoch `_evaluated`
+        self._bits: dict[str, int] = {}  # each machine's bit in a mask
+        self._neighbours: dict[str, int] = {}  # the cached results of `neighbours`
+        self._running = 0  # the mask of the running machines
+        self._masks_epoch = -1  # the epoch for which the masks above are valid
+        # the machines each one reaches, as of epoch `_quorum_epoch`
         self._reached: dict[str, int] = {}
         self._needed: dict[str, int] = {}  # how many each must reach for quorum, in that epoch
-        self._since: dict[str, float] = {}
-        self._evaluated = -1
+        self._since: dict[str, float] = {}  # when `_reached` or `_needed` last changed
+        self._quorum_epoch = -1
         self._stretched_until = 0.0  # when the last probe lengthened by a health score can end
         self._next = 0.0  # when to check the local health scores next
-        self._runs: dict[str, float] = {}  # since when each machine has run without interruption
-        self._whole = 0.0  # since when partitions are unchanged and no packet was lost or late
+        self._running_since: dict[str, float] = {}  # without interruption, by machine
+        # Since when the partitions are unchanged, and no packet was lost or late.
+        self._connected_since = 0.0
 
     def fault(self, text: str, began: bool) -> None:
         """Record that a fault is about to start or end."""
         self.arrived = max(self.arrived, self.world.now + self.world.network.latency.longest)
         if self.lossy:
-            self._whole = self.arrived
+            self._connected_since = self.arrived
         self._mark_changed()
 
     def process_changed(self, machine: Machine) -> None:
         """Record that a process started, exited, froze or resumed."""
         if not machine.running:
-            self._runs.pop(machine.id, None)
+            self._running_since.pop(machine.id, None)
         else:
-            self._runs.setdefault(machine.id, self.world.now)
+            self._running_since.setdefault(machine.id, self.world.now)
         self._mark_changed()
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
@@ -101,22 +100,24 @@ class GroundTruth(WorldObserver):
         """Detect partition changes, and update quorum reachability and the probe stretch."""
         if self.world.network.changes != self._network_changes:
             self._network_changes = self.world.network.changes
-            self._whole = now
+            self._connected_since = now
             self._mark_changed()
-        if self._evaluated != self.epoch:
+        if self._quorum_epoch != self.epoch:
             self._evaluate()
         if now >= self.configs.expires:
             self._expire_timings()
         if now >= self._next:
             self._next = now + PACE
-            if any(one.node and one.beliefs.probe_multiplier > 1 for one in self.running()):
+            if any(
+                machine.node and machine.beliefs.probe_multiplier > 1 for machine in self.running()
+            ):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
 
     def _expire_timings(self) -> None:
         was_lossy = self.lossy
         self.configs.update()
         if was_lossy and not self.lossy:  # no bound has been running
-            self._whole = self.world.now
+            self._connected_since = self.world.now
             self._mark_changed()
 
     def _mark_changed(self) -> None:
@@ -176,10 +177,11 @@ class GroundTruth(WorldObserver):
     def single(self, point: Point, *machines: Machine) -> bool:
         """Return whether these machines, or all, are configured for one owner of a data point."""
         systems = (
-            self.configs.system(one, point[0]) for one in machines or self.world.machines.values()
+            self.configs.system(machine, point[0])
+            for machine in machines or self.world.machines.values()
         )
         types = {system.type for system in systems if system is not None}
-        return bool(types) and all(TOPOLOGIES[one].single_owner for one in types)
+        return bool(types) and all(TOPOLOGIES[topology].single_owner for topology in types)
 
     def passes(self, one: str, two: str) -> bool:
         """Return whether packets from machine `one` reach machine `two`."""
@@ -197,9 +199,11 @@ class GroundTruth(WorldObserver):
 
     def together(self, one: str, two: str) -> float:
         """Return the seconds for which two machines have continuously run and been connected."""
-        if self.lossy or not {one, two} <= self._runs.keys() or not self.mutual(one, two):
+        if self.lossy or not {one, two} <= self._running_since.keys() or not self.mutual(one, two):
             return 0.0
-        return self.world.now - max(self._whole, self._runs[one], self._runs[two])
+        return self.world.now - max(
+            self._connected_since, self._running_since[one], self._running_since[two]
+        )
 
     def running(self) -> Iterator[Machine]:
         """Return the machines whose process is running and not frozen."""
@@ -207,21 +211,21 @@ class GroundTruth(WorldObserver):
 
     def neighbours(self, id: str) -> int:
         """Return the mask of a machine and the running machines that it reaches directly."""
-        if self._known != self.epoch:
-            self._known = self.epoch
-            self._sets.clear()
+        if self._masks_epoch != self.epoch:
+            self._masks_epoch = self.epoch
+            self._neighbours.clear()
             self._bits = {id: 1 << number for number, id in enumerate(self.world.machines)}
             self._running = sum(self._bits[id] for id in self._ids_running())
-        known = self._sets.get(id)
-        if known is None:
+        mask = self._neighbours.get(id)
+        if mask is None:
             if self.world.network.whole and not self.configs.apart:
-                known = self._running
+                mask = self._running
             else:
-                known = sum(
+                mask = sum(
                     self._bits[other] for other in self._ids_running() if self.mutual(id, other)
                 )
-            known = self._sets[id] = known | self._bits[id]
-        return known
+            mask = self._neighbours[id] = mask | self._bits[id]
+        return mask
 
     def _ids_running(self) -> Iterator[str]:
         # Use the world's key: a duplicate that runs under another node's ID is a separate machine.
@@ -242,7 +246,7 @@ class GroundTruth(WorldObserver):
 
     def isolated(self, id: str) -> bool:
         """Return whether a machine has no quorum, even counting operator-confirmed failures."""
-        if self._evaluated != self.epoch:
+        if self._quorum_epoch != self.epoch:
             self._evaluate()
         if id not in self._reached:
             return False
@@ -269,16 +273,19 @@ class GroundTruth(WorldObserver):
         missing = self._missing(id)
         waits = self.restarts.waits(self.world.machines[id])
         ends = sorted(end for peer, end in waits.items() if peer not in reached)
+        # The quorum lasts until fewer than `missing` grace periods are still running.
         excused = ends[-missing] if len(ends) >= missing else 0.0
         return self.world.now - max(self._since[id], excused)
 
     def _evaluate(self) -> None:
-        self._evaluated = self.epoch
+        """Recompute whom each machine reaches, and how many it needs for quorum."""
+        self._quorum_epoch = self.epoch
         for id in self.world.machines:
             reached = self.reached(id)
             needed = self.world.needed(id)
             if (self._reached.get(id), self._needed.get(id)) != (reached, needed):
-                self._reached[id], self._needed[id] = reached, needed
+                self._reached[id] = reached
+                self._needed[id] = needed
                 self._since[id] = self.world.now
 
     def can_declare_down(self, id: str, member: str, side: Iterable[str]) -> bool:
@@ -296,7 +303,7 @@ class GroundTruth(WorldObserver):
             if side.bit_count() >= self.world.needed(id):
                 ids = self.ids(side)
                 # A node that has left runs until its state hooks finish, but is in no quorum.
-                members = [one for one in ids if not self.world.machines[one].has_left]
+                members = [member for member in ids if not self.world.machines[member].has_left]
                 closed = all(self.neighbours(other) == side for other in ids)
                 voters = [voter for voter in members if self.world.needed(voter) <= len(members)]
                 return members if closed and len(voters) >= self.world.needed(id) else []
@@ -314,7 +321,7 @@ class GracePeriods:
     def __init__(self, world: World) -> None:
         self._world = world
         self._waits: dict[Machine, dict[str, float]] = {}  # by peer, the end of the last wait
-        self._deadlines: dict[Machine, float] = {}
+        self._deadlines: dict[Machine, float] = {}  # see `deadline`
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
         """Record the start or the end of a grace period."""
@@ -342,7 +349,10 @@ class GracePeriods:
     def until(self, member: str | None = None) -> float:
         """Return until when any node was or is allowed not to probe a member, or any member."""
         ends = (
-            end for one in self._waits.values() for id, end in one.items() if member in (None, id)
+            end
+            for waits in self._waits.values()
+            for id, end in waits.items()
+            if member in (None, id)
         )
         return max(ends, default=-math.inf)
 
@@ -400,7 +410,7 @@ class PromisedLeases(WorldObserver):
 
     def fault(self, text: str, began: bool) -> None:
         """Record the kernels that have rejected renewals up to now."""
-        refusing = (one for one in self._world.machines.values() if one.failing)
+        refusing = (machine for machine in self._world.machines.values() if machine.failing)
         self._disturbed |= dict.fromkeys(refusing, self._world.now)
 
     def _await(self, machine: Machine, point: Point) -> None:
@@ -408,6 +418,7 @@ class PromisedLeases(WorldObserver):
             self._world.schedule(lease, partial(self._end, machine, point, self._world.now))
 
     def _end(self, machine: Machine, point: Point, since: float) -> bool:
+        """Forget a former lease if the node has renewed undisturbed, or else wait again."""
         if self._disturbed[machine] <= since and holds(machine, point) and not machine.failing:
             self._former.pop((machine, point), None)
         elif (machine, point) in self._former:
