@@ -1,4 +1,11 @@
-"""Schedules that combine configuration changes with other faults."""
+"""Schedules that combine configuration changes with other faults.
+
+The generator calls `changing` to add changes to a finished schedule. A description is the JSON of a
+configuration file, and an `Edit` modifies one in place. Each changed description is stored in
+`Schedule.files`, and a fault such as ``apply NAME@TIME`` activates it.
+
+A seed must keep its schedule, so the order of the random draws must not change.
+"""
 
 from __future__ import annotations
 
@@ -45,79 +52,116 @@ def changing(
     :param services: make half of the changes to the system's service.
     """
     ordinary = not main_system(dict(schedule.config)).get("exclusive")
+    # Only ordinary systems have disasters, and they are half of all schedules.
     if consensus and ordinary and not services and rng.random() < 2 * DISASTERS:
         return _disaster(rng, schedule)
     faults = schedule.faults
     if rng.random() < CALM:
         faults = faults[: rng.randint(0, 2)]
     moments = sorted(round(rng.uniform(0.5, schedule.duration), 2) for _ in range(MOST))
-    files: dict[str, Settings] = {}
-    description = copy.deepcopy(dict(schedule.config))
-    config = configured(schedule.config)
-    for at in moments[: rng.randint(1, MOST)]:
-        changes = CHANGES | BY_CONSENSUS if consensus else CHANGES
-        if services and rng.random() < 0.5:
-            changes = SERVICE_CHANGES
-        found = random_change(rng, description, config, changes)
-        if found is not None:
-            what, description, config = found
-            name = f"{len(files) + 1}-{what}"
-            files[name] = description
-            faults = (*faults, f"{_method(rng, what) if consensus else 'rollout'} {name}@{at}")
+    used_moments = moments[: rng.randint(1, MOST)]
+    files, activations = _draw_changes(
+        rng, schedule, used_moments, consensus=consensus, services=services
+    )
+    faults = (*faults, *activations)
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
     holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
     if services and "units" in main_system(dict(schedule.config)):  # so that releases overlap
         stop = QUICK_STOP if rng.random() < 0.5 and not ordinary else 1.5
         faults = (*faults, f"slow-stop {','.join(holders)}:{stop}s@0.4-{duration}")
-    if any(name.endswith("-system") for name in files) and rng.random() < DRAINS:
+    has_second_system = any(name.endswith("-system") for name in files)
+    if has_second_system and rng.random() < DRAINS:
         faults = (*faults, f"drain {rng.choice(holders)}@0.4-{duration}")
     fitting = tuple(_tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
 
 
-def _method(rng: random.Random, what: str) -> str:
-    if what == "key":
+def _draw_changes(
+    rng: random.Random,
+    schedule: Schedule,
+    moments: Iterable[float],
+    *,
+    consensus: bool,
+    services: bool,
+) -> tuple[dict[str, Settings], list[str]]:
+    """Return successive changed descriptions by name, and the faults that activate them."""
+    files: dict[str, Settings] = {}
+    activations = []
+    description = copy.deepcopy(dict(schedule.config))
+    config = configured(schedule.config)
+    for at in moments:
+        edits = (CHANGES | BY_CONSENSUS) if consensus else CHANGES
+        if services and rng.random() < 0.5:
+            edits = SERVICE_CHANGES
+        change = random_change(rng, description, config, edits)
+        if change is None:
+            continue
+        kind, description, config = change
+        name = f"{len(files) + 1}-{kind}"
+        files[name] = description
+        method = _method(rng, kind) if consensus else "rollout"
+        activations.append(f"{method} {name}@{at}")
+    return files, activations
+
+
+def _method(rng: random.Random, kind: str) -> str:
+    """Return the kind of fault that commits a kind of change by consensus."""
+    if kind == "key":
         return "rotate"
-    return (
-        "apply"
-        if what in ("server", "regroup", "rename", "readdress")
-        else rng.choice(("apply", "apply", "reload", "reload", "deploy"))
-    )
+    if kind in ("server", "regroup", "rename", "readdress"):
+        return "apply"
+    return rng.choice(("apply", "apply", "reload", "reload", "deploy"))
 
 
 def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
     """Force a minority to continue alone, and sometimes the other half afterwards."""
-    first = copy.deepcopy(dict(schedule.config))
-    ids = rng.sample([*first["servers"]], len(first["servers"]))
-    left = ",".join(ids[: len(ids) // 2])
+    description = copy.deepcopy(dict(schedule.config))
+    ids = rng.sample([*description["servers"]], len(description["servers"]))
+    survivors = ",".join(ids[: len(ids) // 2])
     lost = ",".join(ids[len(ids) // 2 :])
-    versions = {}
-    for number in range(3):
-        first = copy.deepcopy(first)
-        main_system(first)["data"].append(f"192.0.2.{60 + number}")
-        versions[f"{number + 1}-more"] = first
-    back = round(rng.uniform(15, 17), 2)
-    faults = ["apply 1-more@2", f"reboot {lost}@6-{back}", f"confirm-down {lost}@11"]
-    faults.append("apply 2-more@11.5")
+    files = {}
+    for number in range(3):  # each file has one more data point than the one before
+        description = copy.deepcopy(description)
+        main_system(description)["data"].append(f"192.0.2.{60 + number}")
+        files[f"{number + 1}-more"] = description
+    back = round(rng.uniform(15, 17), 2)  # when the lost nodes return
+    faults = [
+        "apply 1-more@2",
+        f"reboot {lost}@6-{back}",
+        f"confirm-down {lost}@11",
+        "apply 2-more@11.5",
+    ]
     if len(ids) % 2 == 0 and rng.random() < 0.7:
-        faults += [f"reboot {left}@14-{back + 12}", f"confirm-down {left}@{back + 6}"]
-        faults.append(f"apply 3-more@{back + 6.5}")
-    return replace(schedule, faults=tuple(faults), files=versions, duration=back + 13)
+        faults += [
+            f"reboot {survivors}@14-{back + 12}",
+            f"confirm-down {survivors}@{back + 6}",
+            f"apply 3-more@{back + 6.5}",
+        ]
+    return replace(schedule, faults=tuple(faults), files=files, duration=back + 13)
 
 
 def _tolerable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) -> Iterator[str]:
     """Yield only the faults that the systems of all these configurations must tolerate."""
-    found = [system for one in descriptions for system in one["cluster"]["system"].values()]
-    exclusive = {bool(system.get("exclusive")) for system in found}
-    for fault in faults:
-        kind, _, what = fault.partition(" ")
-        breaks = kind in ("fail-hook", "hang-hook") and "/down" in what and True in exclusive
-        if kind in ("fail-stop", "slow-stop"):
-            breaks = any(map(_needs_quick_stops, found)) and (
-                kind == "fail-stop" or _is_slow(fault)
-            )
-        if not breaks and not (kind == "mistrust" and False in exclusive):
-            yield fault
+    systems = [
+        system
+        for description in descriptions
+        for system in description["cluster"]["system"].values()
+    ]
+    return (fault for fault in faults if not _breaks_assumptions(fault, systems))
+
+
+def _breaks_assumptions(fault: str, systems: list[Settings]) -> bool:
+    """Return whether a fault lies outside the guarantees of any of these systems."""
+    kind, _, target = fault.partition(" ")
+    if kind in ("fail-hook", "hang-hook"):  # exclusivity assumes that `down` succeeds
+        return "/down" in target and any(system.get("exclusive") for system in systems)
+    if kind == "fail-stop":
+        return any(map(_needs_quick_stops, systems))
+    if kind == "slow-stop":
+        return any(map(_needs_quick_stops, systems)) and _is_slow(fault)
+    if kind == "mistrust":  # only leases protect against a node that considers its peers dead
+        return not all(system.get("exclusive") for system in systems)
+    return False
 
 
 def _needs_quick_stops(system: Settings) -> bool:
@@ -133,11 +177,15 @@ def _is_slow(fault: str) -> bool:
 def random_change(
     rng: random.Random, description: Settings, before: Config, changes: Mapping[str, Edit]
 ) -> tuple[str, Settings, Config] | None:
-    """Return a random change's name, JSON and `Config`, or None if no allowed one was found."""
+    """Return a random change's name, JSON and `Config`, or None if no allowed one was found.
+
+    :param before: the parsed `description`.
+    :param changes: the edits to choose from, by name.
+    """
     for _ in range(TRIES):
         changed = copy.deepcopy(description)
-        what = rng.choice(list(changes))
-        changes[what](rng, changed)
+        kind = rng.choice(list(changes))
+        changes[kind](rng, changed)
         if changed == description:
             continue
         if rng.random() >= STALE:
@@ -146,43 +194,45 @@ def random_change(
             after = configured(changed)
         except ConfigError:
             continue  # incompatible settings
-        if what == "key" or next(obstacles(before, after), None) is None:
-            return what, changed, after
+        if kind == "key" or next(obstacles(before, after), None) is None:
+            return kind, changed, after
     return None
 
 
-def _another(rng: random.Random, system: Settings) -> str:
+def _random_point(rng: random.Random, system: Settings) -> str:
     """Return a random data point ID, which may have been used before."""
     number = rng.randrange(50, 60)
     return f"192.0.2.{number}" if "provider" in system else f"d{number}"
 
 
-def _absent(system: Settings, text: str) -> list[str]:
-    members = [
-        one
-        for point in system["data"]
-        for one in (point if isinstance(point, list) else [id_of(point)])
-    ]
+def _unless_listed(system: Settings, text: str) -> list[str]:
+    """Return `[text]`, or `[]` if the system already has that data point or group member."""
+    members = []
+    for point in system["data"]:
+        if isinstance(point, list):
+            members += point
+        else:
+            members.append(id_of(point))
     return [] if text in members else [text]
 
 
-def _more(rng: random.Random, description: Settings) -> None:
+def _append_point(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
-    system["data"] += _absent(system, _another(rng, system))
+    system["data"] += _unless_listed(system, _random_point(rng, system))
 
 
-def _in_front(rng: random.Random, description: Settings) -> None:
+def _prepend_point(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
-    system["data"][:0] = _absent(system, _another(rng, system))
+    system["data"] = _unless_listed(system, _random_point(rng, system)) + system["data"]
 
 
-def _less(rng: random.Random, description: Settings) -> None:
+def _remove_point(rng: random.Random, description: Settings) -> None:
     data = main_system(description)["data"]
     if len(data) > 1:
         del data[rng.randrange(len(data))]
 
 
-def _config(rng: random.Random, description: Settings) -> None:
+def _change_interface(rng: random.Random, description: Settings) -> None:
     """Change the interface of one data point or of the whole system."""
     system = main_system(description)
     config = {"interface": rng.choice((INTERFACE, SPARE))}
@@ -197,13 +247,13 @@ def _config(rng: random.Random, description: Settings) -> None:
         data[number]["config"] = config
 
 
-def _hooks(rng: random.Random, description: Settings) -> None:
+def _change_hook(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     if "alive" in system:
         system[rng.choice(("alive", "down"))] = rng.choice(("ip_up", "ip_down", "another"))
 
 
-def _times(rng: random.Random, description: Settings) -> None:
+def _change_timings(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     description["gossip_interval"] = rng.choice((300, 500, 1000))
     description["ping_timeout"] = rng.choice((500, 1000, 1500))
@@ -211,7 +261,7 @@ def _times(rng: random.Random, description: Settings) -> None:
     if "alive" in system:
         system["hook_timeout"] = rng.choice((300, 600, 2000))
     if "shared_lease" in system.get("config", {}):
-        system["config"]["shared_lease"] ^= True
+        system["config"]["shared_lease"] = not system["config"]["shared_lease"]
     if system.get("exclusive"):
         system["lease"] = rng.choice((2000, 3000, 5000, 6000))
     elif "kernel_lease" in system.get("config", {}):
@@ -219,15 +269,15 @@ def _times(rng: random.Random, description: Settings) -> None:
         system["config"]["wait_for_lease"] = rng.random() < 0.5
 
 
-def _priority(rng: random.Random, description: Settings) -> None:
+def _change_priority(rng: random.Random, description: Settings) -> None:
     rng.choice(list(description["servers"].values()))["priority"] = rng.randrange(4)
 
 
-def _type(rng: random.Random, description: Settings) -> None:
+def _change_topology(rng: random.Random, description: Settings) -> None:
     main_system(description)["type"] = rng.choice(("shard", "failover", "replicate"))
 
 
-def _exclusive(rng: random.Random, description: Settings) -> None:
+def _toggle_exclusive(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     if system.pop("exclusive", False):
         system.pop("lease", None)
@@ -236,9 +286,10 @@ def _exclusive(rng: random.Random, description: Settings) -> None:
         system["exclusive"] = True
 
 
-def _check(rng: random.Random, description: Settings) -> None:
+def _change_check(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
-    if isinstance(checks := system.get("check"), list) and len(checks) > 1 and rng.random() < 0.7:
+    checks = system.get("check")
+    if isinstance(checks, list) and len(checks) > 1 and rng.random() < 0.7:
         del checks[rng.randrange(len(checks))]
     elif "check" in system and rng.random() < 0.5:
         del system["check"]
@@ -248,13 +299,13 @@ def _check(rng: random.Random, description: Settings) -> None:
         system["check"] = {"tcp": "127.0.0.1:5432", "interval": interval, "timeout": timeout}
 
 
-def _failback(rng: random.Random, description: Settings) -> None:
+def _change_failback(rng: random.Random, description: Settings) -> None:
     main_system(description)["failback"] = rng.choice(
         ("auto", "manual", {"after": 1000}, {"after": 6000})
     )
 
 
-def _other(rng: random.Random, description: Settings) -> None:
+def _toggle_other_system(rng: random.Random, description: Settings) -> None:
     """Add the second system, or remove it if it exists."""
     systems = description["cluster"]["system"]
     servers = description["servers"].values()
@@ -272,7 +323,7 @@ def _other(rng: random.Random, description: Settings) -> None:
             server["systems"].append(OTHER)
 
 
-def _server(rng: random.Random, description: Settings) -> None:
+def _change_servers(rng: random.Random, description: Settings) -> None:
     """Add or remove a server."""
     servers = description["servers"]
     if len(servers) > 3 and rng.random() < 0.5:
@@ -284,7 +335,7 @@ def _server(rng: random.Random, description: Settings) -> None:
         servers[f"n{number}"]["systems"] = ["s"]
 
 
-def _key(rng: random.Random, description: Settings) -> None:
+def _change_key(rng: random.Random, description: Settings) -> None:
     description["key"] = base64.b64encode(rng.randbytes(32)).decode()
 
 
@@ -297,19 +348,20 @@ def _regroup(rng: random.Random, description: Settings) -> None:
         data[number] = {"id": f"group{rng.randrange(1000)}", "members": [data[number]]}
 
 
+# The edits by kind. The kind is part of a file's name, and the order affects the draws.
 CHANGES: dict[str, Edit] = {
-    "more": _more,
-    "front": _in_front,
-    "less": _less,
-    "config": _config,
-    "hooks": _hooks,
-    "times": _times,
-    "priority": _priority,
-    "type": _type,
-    "exclusive": _exclusive,
-    "check": _check,
-    "failback": _failback,
-    "system": _other,
-    "server": _server,
+    "more": _append_point,
+    "front": _prepend_point,
+    "less": _remove_point,
+    "config": _change_interface,
+    "hooks": _change_hook,
+    "times": _change_timings,
+    "priority": _change_priority,
+    "type": _change_topology,
+    "exclusive": _toggle_exclusive,
+    "check": _change_check,
+    "failback": _change_failback,
+    "system": _toggle_other_system,
+    "server": _change_servers,
 }
-BY_CONSENSUS = {"key": _key, "regroup": _regroup}
+BY_CONSENSUS = {"key": _change_key, "regroup": _regroup}

@@ -14,9 +14,8 @@ BEGIN = 7.0  # seconds until the first fault; the cluster has long been stable b
 MOMENTS = 1.0  # seconds within which the faults start
 REST = 2.0  # seconds after that for their effects to play out
 LATENCIES = (1, 5, 20, 50, 100)  # maximum latencies, in ms
-TIMEOUT_RATIO = (
-    20  # minimum ratio of `ping_timeout` to latency, so that packets do not count as late
-)
+# The minimum ratio of `ping_timeout` to latency, so that packets do not count as late.
+TIMEOUT_RATIO = 20
 PAUSES = (0.005, 0.02, 0.05, 0.1, 0.3)  # seconds between a change and the next or opposite one
 
 
@@ -38,7 +37,7 @@ def claim_race(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[
         at = min(at + rng.choice((0.0, *PAUSES)) * rng.uniform(0.5, 1.5), BEGIN + MOMENTS)
         until = at + rng.choice((*PAUSES, REST)) * rng.uniform(0.5, 1.5)
         kind = rng.choice(kinds)
-        one = rng.choice(holders)
-        what = f"{one}/s" if kind in ("drain", "fail-check") else one
-        faults.append(f"{kind} {what}@{at:.3f}-{min(until, end):.3f}")
+        holder = rng.choice(holders)
+        target = f"{holder}/s" if kind in ("drain", "fail-check") else holder
+        faults.append(f"{kind} {target}@{at:.3f}-{min(until, end):.3f}")
     return end, faults

@@ -1,4 +1,8 @@
-"""Random configurations of small clusters."""
+"""Random configurations of small clusters, as the JSON of a configuration file.
+
+The servers are called n0, n1 and so on, and the only system is "s". An arbiter is a server without
+systems, and a holder is one that has "s". Durations are in milliseconds.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +11,9 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+# The numbers of servers, of arbiters among them, and of data points; repeated to weight the choice.
 SIZES = [(3, 1, 2), (3, 1, 2), (3, 1, 2), (3, 0, 2), (3, 0, 2), (4, 0, 3), (5, 0, 4)]
-SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]  # servers, arbiters and data points
+SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]
 ADDRESSES = 0.35  # share of non-exclusive clusters that use the address provider, not hooks
 EXCLUSIVE_ADDRESSES = 0.25  # the same share of exclusive clusters, which then have long leases
 CHECKS = 0.3  # share of non-exclusive clusters with a health check
@@ -123,6 +128,7 @@ def _address(rng: random.Random, system: Settings, data: int, *, exclusive: bool
 
 
 def _exclusive(rng: random.Random, config: Settings, system: Settings, *, addresses: bool) -> None:
+    """Make the system exclusive, often with the shortest lease that its timeouts allow."""
     ping_timeout = rng.choice([500, 1000])
     system["exclusive"] = True
     config["ping_timeout"] = ping_timeout
@@ -136,6 +142,7 @@ def _exclusive(rng: random.Random, config: Settings, system: Settings, *, addres
 
 
 def _ordinary(rng: random.Random, config: Settings, system: Settings, *, addresses: bool) -> None:
+    """Give a non-exclusive system a topology, a health check and a shape, each at random."""
     if rng.random() < 0.4:
         system |= {
             "type": rng.choice(["shard", "shard", "replicate"]),
@@ -169,7 +176,7 @@ def _shape(rng: random.Random, servers: Settings, system: Settings) -> None:
         servers[rng.choice(holders)]["weight"] = rng.choice([2, 3])
     if rng.random() < 0.3:
         system["type"] = "failover"
-        data[:] = [one["id"] if isinstance(one, dict) else one for one in data]
+        data[:] = [point["id"] if isinstance(point, dict) else point for point in data]
 
 
 def _more(text: str, number: int) -> str:

@@ -1,4 +1,9 @@
-"""The random schedule generator: a seed determines a cluster and its faults."""
+"""The random schedule generator: a seed determines a cluster and its faults.
+
+Faults are texts of the form ``KIND TARGET@BEGIN-END``; `flip.simulation.faults` defines them. Each
+million seeds has its own kind of schedule (see `generate`). A seed must keep its schedule, so the
+order of the random draws must not change; later additions use a separate `random.Random`.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +41,10 @@ from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.schedules.services import add_service, fence_faults, service_faults
 from flip.simulation.schedules.silence import SilentService, add_silent_role
 
-SHORTEST, LONGEST = 3.0, 7.0  # seconds during which faults occur
-FEWEST, MOST = 2, 9  # number of faults
+SHORTEST = 3.0  # minimum seconds during which faults occur
+LONGEST = 7.0  # maximum seconds
+FEWEST = 2  # minimum number of faults
+MOST = 9  # maximum number
 NEAR = 0.4  # seconds; faults that nearly coincide expose more bugs
 ORPHANS = 0.3  # share of kernel lease schedules: an owner fails and its lease expires
 STOPS = 0.04  # share of non-exclusive schedules: `down` fails during a graceful shutdown
@@ -89,7 +96,8 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
         schedule = _with_penalties(random.Random(f"{seed} penalties"), schedule)
     if seed >= RESTARTS:
         schedule = _with_restarts(random.Random(f"{seed} restarts"), schedule)
-    if seed < CHANGING or (seed >= RESTARTS and seed % 8 > 1):
+    in_changing_quarter = seed % 8 <= 1  # one ordinary and one exclusive schedule in eight
+    if seed < CHANGING or (seed >= RESTARTS and not in_changing_quarter):
         return schedule
     changed = changing(random.Random(f"{seed} changes"), schedule, consensus=seed >= CONSENSUS)
     return replace(changed, faults=tuple(sorted(changed.faults, key=_begin)))
@@ -143,8 +151,8 @@ def _with_silence(seed: int, servers: int | None) -> Schedule:
 def _with_hung_disks(seed: int, servers: int | None) -> Schedule:
     """Return a schedule in which disks hang, briefly or for long, from just before other faults."""
     rng = random.Random(seed)
-    kind = rng.choice((0, 0, CONSENSUS, RESTARTS, SERVICES, SILENCE))
-    schedule = generate(kind + seed % CHANGING, servers)
+    first_seed = rng.choice((0, 0, CONSENSUS, RESTARTS, SERVICES, SILENCE))
+    schedule = generate(first_seed + seed % CHANGING, servers)
     ids = list(schedule.config["servers"])
     faults = list(schedule.faults)
     duration = schedule.duration
@@ -158,10 +166,14 @@ def _with_hung_disks(seed: int, servers: int | None) -> Schedule:
 
 
 def _delayed(schedule: Schedule, seconds: float) -> Schedule:
+    """Return the schedule with all its faults `seconds` later."""
+
     def later(fault: Fault) -> str:
         begin = fault.span.begin
         end = fault.span.end
-        span = Span(round(begin + seconds, 3), end and round(end + seconds, 3))
+        if end:
+            end = round(end + seconds, 3)
+        span = Span(round(begin + seconds, 3), end)
         return str(replace(fault, span=span))
 
     duration = round(schedule.duration + seconds, 3)
@@ -190,7 +202,8 @@ def _with_restarts(rng: random.Random, schedule: Schedule) -> Schedule:
 
 
 def _with_guard_faults(seed: int, servers: int | None) -> Schedule:
-    schedule = _generate(seed, servers)
+    """Return the basic schedule; if it has guards, sometimes starve them of CPU."""
+    schedule = _basic_schedule(seed, servers)
     settings = schedule.config["cluster"]["system"]["s"]
     # Use a separate generator, so that these faults do not affect the choice of the others.
     rng = random.Random(f"{seed} guards")
@@ -200,16 +213,14 @@ def _with_guard_faults(seed: int, servers: int | None) -> Schedule:
     return replace(schedule, faults=tuple(sorted((*schedule.faults, *slow), key=_begin)))
 
 
-def _generate(seed: int, servers: int | None) -> Schedule:
+def _basic_schedule(seed: int, servers: int | None) -> Schedule:
+    """Return random faults; sometimes a targeted scenario replaces most or all of them."""
     rng = random.Random(seed)
     exclusive = bool(seed % 2)
     config = cluster(rng, exclusive=exclusive, servers=servers)
     settings = config["cluster"]["system"]["s"]
     if exclusive and rng.random() < SIEGES:
-        duration, faults = siege(rng, config)
-        draw = _Draw(rng, config, duration, _kinds(config))
-        faults += [draw.fault() for _ in range(rng.choice((0, 0, 1, 2)))]
-        return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
+        return _siege_schedule(rng, config, seed)
     duration = round(rng.uniform(SHORTEST, LONGEST), 1)
     draw = _Draw(rng, config, duration, _kinds(config))
     faults = [draw.fault() for _ in range(rng.randint(FEWEST, MOST))]
@@ -237,12 +248,25 @@ def _generate(seed: int, servers: int | None) -> Schedule:
     return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
 
 
+def _siege_schedule(rng: random.Random, config: dict[str, Any], seed: int) -> Schedule:
+    """Return a siege (see `flip.simulation.schedules.lease_faults`) with up to two other faults."""
+    duration, faults = siege(rng, config)
+    draw = _Draw(rng, config, duration, _kinds(config))
+    faults += [draw.fault() for _ in range(rng.choice((0, 0, 1, 2)))]
+    return Schedule(config, seed, duration, tuple(sorted(faults, key=_begin)))
+
+
 def _begin(fault: str) -> float:
+    """Return a fault's start time; its span follows the last ``@`` or space."""
     return Span.parse(fault.replace("@", " ").rpartition(" ")[2]).begin
 
 
 class _Draw:
-    """A source of random faults that are valid for one cluster."""
+    """A source of random faults that are valid for one cluster.
+
+    Most public methods return one fault of the kind that they are named after. `fault` chooses
+    among them by the weights in `kinds`.
+    """
 
     def __init__(
         self, rng: random.Random, config: dict[str, Any], duration: float, kinds: Kinds
@@ -272,13 +296,13 @@ class _Draw:
         whole = f"0.5-{self._duration}"
         faults = []
         if rng.random() < 0.6:
-            there, here = rng.sample(self._holders, 2)
-            faults.append(f"mistrust {here}@{self._at()}-{self._duration}")
+            owner, rival = rng.sample(self._holders, 2)
+            faults.append(f"mistrust {rival}@{self._at()}-{self._duration}")
             if rng.random() < 0.7:
                 kind = rng.choice(("cut", "cut-one-way"))
-                faults.append(f"{kind} {there}/{here}@{self._at()}-{self._duration}")
+                faults.append(f"{kind} {owner}/{rival}@{self._at()}-{self._duration}")
             if rng.random() < 0.7:
-                voter = rng.choice([id for id in self._ids if id != here])
+                voter = rng.choice([id for id in self._ids if id != rival])
                 kind = rng.choice(("restart", "restart-empty"))
                 faults.append(f"{kind} {voter}@{self._at()}")
         if rng.random() < 0.3 and _Draw.slow_down in self._kinds:
@@ -290,6 +314,7 @@ class _Draw:
         return faults
 
     def _at(self) -> float:
+        """Return a random time, which half of the time is near one of two common moments."""
         if self._rng.random() < 0.5:
             at = self._rng.choice(self._moments) + self._rng.uniform(-NEAR, NEAR)
         else:
@@ -303,36 +328,36 @@ class _Draw:
         end = round(min(begin + lasting, self._duration), 3)
         return f"{begin}-{end}" if end > begin else f"{begin}-{self._duration}"
 
-    def _one(self) -> str:
+    def _node(self) -> str:
         return self._rng.choice(self._ids)
 
-    def _several(self) -> str:
+    def _some_nodes(self) -> str:
         if self._rng.random() < 0.8:
-            return self._one()
+            return self._node()
         return ",".join(self._rng.sample(self._ids, self._rng.randint(1, len(self._ids))))
 
     def kill(self) -> str:
-        return f"kill {self._several()}@{self._span()}"
+        return f"kill {self._some_nodes()}@{self._span()}"
 
     def reboot(self) -> str:
-        return f"reboot {self._one()}@{self._span()}"
+        return f"reboot {self._node()}@{self._span()}"
 
     def restart(self) -> str:
-        return f"restart {self._several()}@{self._at()}"
+        return f"restart {self._some_nodes()}@{self._at()}"
 
     def restart_empty(self) -> str:
-        return f"restart-empty {self._one()}@{self._at()}"
+        return f"restart-empty {self._node()}@{self._at()}"
 
     def leave(self) -> str:
-        return f"leave {self._one()}@{self._span()}"
+        return f"leave {self._node()}@{self._span()}"
 
     def upgrade(self) -> str:
         begin = self._at()
         end = round(self._rng.uniform(begin + 0.001, self._duration), 3)
-        return f"upgrade {self._several()}@{begin}" + self._rng.choice(("", f"-{end}"))
+        return f"upgrade {self._some_nodes()}@{begin}" + self._rng.choice(("", f"-{end}"))
 
     def freeze(self) -> str:
-        return f"freeze {self._several()}@{self._span()}"
+        return f"freeze {self._some_nodes()}@{self._span()}"
 
     def cut(self) -> str:
         ids = self._rng.sample(self._ids, len(self._ids))
@@ -347,7 +372,7 @@ class _Draw:
         return f"{kind} {'/'.join(self._rng.sample(self._ids, 2))}@{self._span()}"
 
     def cut_one_way(self) -> str:
-        return f"cut-one-way {self._one()}@{self._span()}"
+        return f"cut-one-way {self._node()}@{self._span()}"
 
     def loss(self) -> str:
         return f"loss {self._rng.choice((10, 30, 60))}%@{self._span()}"
@@ -380,17 +405,17 @@ class _Draw:
         return f"{kind} {self._rng.choice(self._holders)}/{event}{datum}@{self._span()}"
 
     def slow(self) -> str:
-        return f"slow {self._one()}:{self._rng.choice((2, 10))}ms@{self._span()}"
+        return f"slow {self._node()}:{self._rng.choice((2, 10))}ms@{self._span()}"
 
     def slow_disk(self) -> str:
-        return f"slow-disk {self._several()}:{self._rng.choice((5, 100, 1000))}ms@{self._span()}"
+        return f"slow-disk {self._some_nodes()}:{self._rng.choice((5, 100, 1000))}ms@{self._span()}"
 
     def drift(self) -> str:
-        return f"drift {self._one()}:{self._rng.choice(('+5', '-5'))}%@{self._span()}"
+        return f"drift {self._node()}:{self._rng.choice(('+5', '-5'))}%@{self._span()}"
 
     def step(self) -> str:
         seconds = self._rng.choice(("-3600", "-2", "+2", "+3600"))
-        return f"step {self._one()}:{seconds}s@{self._at()}"
+        return f"step {self._node()}:{seconds}s@{self._at()}"
 
     def mistrust(self) -> str:
         return f"mistrust {self._rng.choice(self._holders)}@{self._span()}"
@@ -401,14 +426,14 @@ class _Draw:
     def _holder(self) -> str:
         return self._rng.choice(self._holders)
 
-    def _one_or_all(self) -> str:
+    def _holder_or_all(self) -> str:
         return ",".join(self._holders) if self._rng.random() < 0.2 else self._holder()
 
     def link(self) -> str:
-        return f"link {self._one_or_all()}@{self._span()}"
+        return f"link {self._holder_or_all()}@{self._span()}"
 
     def unplug(self) -> str:
-        return f"unplug {self._one_or_all()}/{INTERFACE}@{self._span()}"
+        return f"unplug {self._holder_or_all()}/{INTERFACE}@{self._span()}"
 
     def vanish(self) -> str:
         datum = self._rng.choice((f"/{self._rng.choice(self._data)}", ""))
@@ -426,32 +451,32 @@ class _Draw:
     def check(self, target: str = "s") -> str:
         kind = self._rng.choice(("fail-check", "fail-check", "hang-check", "flap-check"))
         span = self._span() if self._rng.random() < 0.5 else f"{self._at()}-{self._duration}"
-        return f"{kind} {self._one_or_all()}/{target}@{span}"
+        return f"{kind} {self._holder_or_all()}/{target}@{span}"
 
     def named_check(self) -> str:
         return self.check(f"s/{self._rng.choice(PROBED)}")
 
     def uplink(self) -> str:
-        return f"link {self._one_or_all()}/{UPLINK}@{self._span()}"
+        return f"link {self._holder_or_all()}/{UPLINK}@{self._span()}"
 
     def drain(self) -> str:
         return f"drain {self._holder()}/s@{self._span()}"
 
     def pause(self) -> str:
         span = self._span() if self._rng.random() < 0.5 else f"{self._at()}-{self._duration}"
-        return f"pause {self._one_or_all()}@{span}"
+        return f"pause {self._holder_or_all()}@{span}"
 
     def move(self) -> str:
         return f"move {self._rng.choice(('s', *self._data))}/{self._holder()}@{self._at()}"
 
     def no_witness(self) -> str:
-        return f"no-witness {self._several()}@{self._span()}"
+        return f"no-witness {self._some_nodes()}@{self._span()}"
 
     def kill_guard(self) -> str:
-        return f"kill-guard {self._one()}@{self._at()}"
+        return f"kill-guard {self._node()}@{self._at()}"
 
     def freeze_guard(self) -> str:
-        return f"freeze-guard {self._one()}@{self._span()}"
+        return f"freeze-guard {self._node()}@{self._span()}"
 
 
 Kinds = dict[Callable[[_Draw], str], int]  # fault generators and their weights
@@ -517,4 +542,6 @@ def _kinds(config: dict[str, Any]) -> Kinds:
             del kinds[_Draw.refuse]  # a service is not stopped under a VIP that remains
     if "witness" in config:
         kinds = kinds | WITNESS
-    return kinds | CHECKS if "check" in system else kinds
+    if "check" in system:
+        kinds = kinds | CHECKS
+    return kinds

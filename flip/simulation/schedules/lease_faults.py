@@ -5,6 +5,9 @@ and a moment from which the owner stops renewing its lease, or its grants and re
 Around that moment voters restart, with or without their disks, and clock drift and the duration of
 `down` are at their allowed limits. Only the rules of docs/internals/leases.md, not luck, then
 prevent two owners.
+
+In the functions, `last` is the time of the owner's last renewal. The time span `whole` covers the
+whole siege, and `rest` the part after `last`.
 """
 
 from __future__ import annotations
@@ -64,22 +67,22 @@ def slow_guards(rng: random.Random, config: Mapping[str, Any], duration: float) 
     """Return faults that starve guards of CPU, and kill some so that successors start slowly."""
     holders = [id for id, server in config["servers"].items() if "systems" in server]
     faults = []
-    for one in rng.sample(holders, rng.randint(1, len(holders))):
+    for holder in rng.sample(holders, rng.randint(1, len(holders))):
         begin = round(rng.uniform(0.5, 0.8 * duration), 2)
         end = round(min(begin + rng.uniform(*SLOW), duration), 2)
-        faults.append(f"slow-guard {one}@{begin}-{end}")
+        faults.append(f"slow-guard {holder}@{begin}-{end}")
         if rng.random() < 0.5:
-            faults.append(f"kill-guard {one}@{round(rng.uniform(begin, end), 2)}")
+            faults.append(f"kill-guard {holder}@{round(rng.uniform(begin, end), 2)}")
     return faults
 
 
 def stuck(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
     """Return an end time and the faults of a graceful shutdown in which `down` fails or hangs."""
-    one = rng.choice([id for id, server in config["servers"].items() if "systems" in server])
+    holder = rng.choice([id for id, server in config["servers"].items() if "systems" in server])
     at = rng.uniform(2.0, 5.0)
     end = round(at + STOPPED, 2)
     kind = rng.choice(("fail-hook", "hang-hook"))
-    return end, [f"{kind} {one}/down@{at - 0.5:.2f}-{end}", f"leave {one}@{at:.2f}-{end}"]
+    return end, [f"{kind} {holder}/down@{at - 0.5:.2f}-{end}", f"leave {holder}@{at:.2f}-{end}"]
 
 
 def alone(rng: random.Random, config: dict[str, Any]) -> tuple[float, str]:
@@ -142,32 +145,58 @@ def _stopped_renewals(
     last = begin + rng.choice((0.3, 1.2 * kept(lease))) * rng.uniform(0.8, 1.2)
     end = round(last + kept(lease) + 1.5, 2)
     whole = f"{begin:.2f}-{end}"
-    rest = f"{last:.2f}-{end}"
     faults = [f"mistrust {rival}@{whole}", f"cut {owner}/{rival}@{whole}"]
     provided = "provider" in settings  # 5 % drift matters there only for the kernel's delay
-    long = lease >= LONG_LEASE or (provided and rng.random() < 0.7)
-    silent = rng.choice(WAYS_LONG if long else WAYS)
-    if silent == "cut":
-        faults.append(f"cut {owner}/{','.join(others)}@{rest}")
-    elif silent == "freeze":
-        # Only the guard acts, at the deadline; an isolated daemon would release earlier.
-        faults.append(f"freeze {owner}@{rest}")
-    elif silent == "late":
-        faults.append(f"latency 1-{rng.choice(LATENCIES)}ms@{whole}")
-        faults.append(f"cut-one-way {owner}/{','.join(others)}@{rest}")
-    elif silent == "stall":
-        # Grants that arrive during the stall are queued until the owner resumes.
-        stall = rng.uniform(0.1, 0.9) * lease
-        faults.append(f"latency 1-{rng.choice(LATENCIES)}ms@{whole}")
-        faults.append(f"freeze {owner}@{last:.2f}-{last + stall:.2f}")
-        faults.append(f"cut {owner}/{','.join(others)}@{last + 0.3:.2f}-{end}")
-    if silent == "heard" or (not long and rng.random() < 0.4):
-        kind = rng.choice(("restart", "restart-empty"))
+    is_long = lease >= LONG_LEASE or (provided and rng.random() < 0.7)
+    way = rng.choice(WAYS_LONG if is_long else WAYS)
+    faults += _renewal_faults(rng, way, owner, others, lease, last=last, end=end, whole=whole)
+    if way == "heard" or (not is_long and rng.random() < 0.4):
         voters = [id for id in others if id != rival]
-        moment = last + rng.uniform(-0.1, 0.4) * min(lease, 1.0)
-        faults.append(f"{kind} {','.join(voters)}@{moment:.2f}")
-    if not provided and (long or rng.random() < 0.5):
+        faults.append(_voter_restart(rng, voters, last, lease))
+    if not provided and (is_long or rng.random() < 0.5):
         faults.append(f"slow-hook {owner}/down@{whole}")
-    if long or rng.random() < 0.3:
+    if is_long or rng.random() < 0.3:
         faults += [f"drift {owner}:-5%@0.1-{end}", f"drift {','.join(others)}:+5%@0.1-{end}"]
     return end, faults
+
+
+def _renewal_faults(
+    rng: random.Random,
+    way: str,
+    owner: str,
+    others: list[str],
+    lease: float,
+    *,
+    last: float,
+    end: float,
+    whole: str,
+) -> list[str]:
+    """Return the faults that stop the owner's renewals in one of the `WAYS`."""
+    rest = f"{last:.2f}-{end}"
+    peers = ",".join(others)
+    if way == "cut":
+        return [f"cut {owner}/{peers}@{rest}"]
+    if way == "freeze":
+        # Only the guard acts, at the deadline; an isolated daemon would release earlier.
+        return [f"freeze {owner}@{rest}"]
+    if way == "late":
+        return [
+            f"latency 1-{rng.choice(LATENCIES)}ms@{whole}",
+            f"cut-one-way {owner}/{peers}@{rest}",
+        ]
+    if way == "stall":
+        # Grants that arrive during the stall are queued until the owner resumes.
+        stall = rng.uniform(0.1, 0.9) * lease
+        return [
+            f"latency 1-{rng.choice(LATENCIES)}ms@{whole}",
+            f"freeze {owner}@{last:.2f}-{last + stall:.2f}",
+            f"cut {owner}/{peers}@{last + 0.3:.2f}-{end}",
+        ]
+    return []  # "heard": the owner still reaches the voters, which restart instead
+
+
+def _voter_restart(rng: random.Random, voters: list[str], last: float, lease: float) -> str:
+    """Return a restart of the voters, with or without their disks, near the last renewal."""
+    kind = rng.choice(("restart", "restart-empty"))
+    moment = last + rng.uniform(-0.1, 0.4) * min(lease, 1.0)
+    return f"{kind} {','.join(voters)}@{moment:.2f}"

@@ -1,4 +1,8 @@
-"""Schedules in which nodes stay on an older configuration for minutes, among other faults."""
+"""Schedules in which nodes stay on an older configuration for minutes, among other faults.
+
+Each schedule has one of the `REASONS` for a node to miss a change from `BEGIN` on, and some
+`DISTURBANCES` while it is behind. `flip.simulation.schedules.changing` defines most of the edits.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,8 @@ from flip.simulation.schedules.services import SERVICE_CHANGES, add_service, mai
 # Servers, arbiters and data points. Only a system that is not exclusive runs on a pair.
 SIZES = [*[(3, 1, 2)] * 5, *[(3, 0, 3)] * 4, (4, 1, 3)]
 PAIRS = [(2, 0, 2)] * 2
-SHORTEST, LONGEST = 120, 125  # seconds for which a node stays behind
+SHORTEST = 120  # minimum seconds for which a node stays behind
+LONGEST = 125  # maximum seconds
 FOUNDED = 3.0  # when the first revision is committed, if that precedes the lag
 BEGIN = 12.0  # when a node falls behind; the first leases have been granted by then
 SERVICES = 0.2  # share of the clusters with units, or with hooks beside the provider
@@ -101,7 +106,8 @@ class _Lag:
         self._cut_off("stall-tcp")
 
     def _cut_off(self, kind: str) -> None:
-        self._found()
+        """Let a node miss changes because of a TCP fault of this kind."""
+        self._commit_first_revision()
         if len(self._ids) == 2:  # a pair commits only what both nodes have accepted
             self.faults.append(f"unusable {self._behind}@{BEGIN - 1}-{self.end}")
             self.faults.append(f"{kind} {self._behind}@{BEGIN + 2 * COMMIT}-{self.end}")
@@ -117,7 +123,7 @@ class _Lag:
 
     def with_unusable_revision(self) -> None:
         """Let one node, or all that are not arbiters, fail to activate the changes."""
-        self._found()
+        self._commit_first_revision()
         has_arbiter = self._holders != self._ids
         behind = self._holders if has_arbiter and self._rng.random() < 0.4 else [self._behind]
         self.faults.append(f"unusable {','.join(behind)}@{BEGIN - 1}-{self.end}")
@@ -146,7 +152,7 @@ class _Lag:
         self.faults.append(f"{kind} {self._behind}@{BEGIN - 1}-{self.end}")
         self.faults.append(f"reinstall {self._behind}/{FIRST}@{BEGIN}-{self.end}")
 
-    def _found(self) -> None:
+    def _commit_first_revision(self) -> None:
         if self._rng.random() < 0.8:  # otherwise the node misses even the first revision
             self.faults.append(f"force {self._edit(HARMLESS)}@{FOUNDED}")
 
@@ -174,14 +180,14 @@ class _Lag:
         """Derive a file from the latest one, and return its name."""
         before = configured(self._latest)
         while True:
-            found = random_change(self._rng, self._latest, before, edits)
-            if found is None:
+            change = random_change(self._rng, self._latest, before, edits)
+            if change is None:
                 continue
-            what, file, after = found
+            kind, file, after = change
             needs_revision = any(moved_exclusive(before, after))
             if edits is not OF_FILES or not needs_revision:
                 break
-        name = f"{len(self.files) + 1}-{what}"
+        name = f"{len(self.files) + 1}-{kind}"
         self.files[name] = file
         self._latest = file
         return name
@@ -234,10 +240,12 @@ def _and_more(edit: Edit) -> Edit:
     return both
 
 
+# The kinds of change that affect the digest, and those that the digest does not cover.
 PLACEMENT = ("more", "front", "less", "priority", "type", "exclusive", "system")
 UNDIGESTED = {
     name: (CHANGES | SERVICE_CHANGES)[name] for name in ("config", "hooks", "units", "fence")
 }
+# The edits for clusters that run files without consensus; `EDITS` has those for revisions.
 OF_FILES: dict[str, Edit] = {
     **{name: CHANGES[name] for name in PLACEMENT},
     **UNDIGESTED,
@@ -250,6 +258,7 @@ OF_FILES: dict[str, Edit] = {
 }
 EDITS = OF_FILES | {"server": CHANGES["server"]}
 HARMLESS: dict[str, Edit] = {"timeout": _timeout}
+# Entries are repeated to weight the choice.
 DISTURBANCES = (
     *("kill", "reboot", "leave", "fail-check") * 2,
     *("drain", "drain", "freeze", "cut", "upgrade"),

@@ -60,8 +60,12 @@ def recovery_bound(config: Config) -> float:
     """
     systems = config.systems.values()
     waiting = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
-    waiting += max((one.failback for one in systems if one.failback < math.inf), default=0.0)
-    checks = max((diagnosis_bound(check) for one in systems for check in one.checks), default=0.0)
+    waiting += max(
+        (system.failback for system in systems if system.failback < math.inf), default=0.0
+    )
+    checks = max(
+        (diagnosis_bound(check) for system in systems for check in system.checks), default=0.0
+    )
     hooks = 2 * max((system.hook_timeout for system in systems), default=0.0)
     delay = max((system.delay for system in systems), default=0.0)
     leases = max((3 * system.lease for system in systems if system.exclusive), default=0.0)
@@ -140,10 +144,11 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
     if kinds.isdisjoint(CHECK_FAULTS):
         return signal
     checks = (check for system in world.base.systems.values() for check in system.checks)
-    return signal + SIGNAL + max((one.timeout for one in checks), default=0.0)
+    return signal + SIGNAL + max((check.timeout for check in checks), default=0.0)
 
 
 def _recover(world: World, invariants: Invariants, stops: StopLimit) -> ScheduleResult:
+    """Wait for the stops, and require that the cluster converges and stays so."""
     cleared = world.now
     stops.wait()
     convergence = Convergence(world, invariants.neighbours)

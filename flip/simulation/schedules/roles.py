@@ -12,7 +12,7 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules.schedule import Schedule
 
 ROLES = 0.25  # share of the schedules whose system follows a primary
-BARS = 0.3  # share of those that last long enough for a bar
+BARS = 0.3  # share of those that last long enough for a second primary to be barred
 LIVENESS = {"name": "live", "tcp": "127.0.0.1:5432", "expect": ""}
 
 
@@ -34,10 +34,11 @@ def add_role(rng: random.Random, system: dict[str, Any]) -> None:
     timing = {"interval": rng.choice([300, 1000]), "timeout": 300}
     timing |= {"rise": rng.randint(1, 2), "fall": rng.randint(1, 3)}
     role = {"name": "primary", "http": "http://127.0.0.1:8008/primary", "role": True}
-    checks: list[dict[str, Any]] = [role, LIVENESS]
-    del checks[rng.randint(1, 2) :]
-    system |= {"type": "failover", "check": [one | timing for one in checks]}
-    system["data"] = [one["id"] if isinstance(one, dict) else one for one in system["data"]]
+    checks: list[dict[str, Any]] = [role]
+    if rng.randint(1, 2) == 2:
+        checks.append(LIVENESS)
+    system |= {"type": "failover", "check": [check | timing for check in checks]}
+    system["data"] = [point["id"] if isinstance(point, dict) else point for point in system["data"]]
 
 
 def role_faults(
@@ -50,7 +51,9 @@ def role_faults(
     faults: list[str] = []
     primary = holders[0]
     starts = sorted(rng.uniform(0.1, 0.8) * duration for _ in range(rng.randint(1, 3)))
-    for at in starts if len(holders) > 1 else ():
+    if len(holders) <= 1:
+        return faults
+    for at in starts:
         new = rng.choice([id for id in holders if id != primary])
         lasts = rng.choice([rng.uniform(0.1, 3), rng.uniform(3, 15), rng.uniform(1, 2) * OVERLAP])
         begin = f"{at:.2f}"

@@ -1,4 +1,7 @@
-"""Random services: the settings that give a system one, their faults and their changes."""
+"""Random services: the settings that give a system one, their faults and their changes.
+
+A service is what a system runs for a data point apart from its VIPs: systemd units, or hooks.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from flip.config import System
 from flip.config.sections.points import id_of
 from flip.simulation.placement import units_of
 from flip.simulation.scaling import configured
@@ -35,7 +39,7 @@ def add_service(rng: random.Random, config: Settings) -> None:
         for setting in ("alive", "down", "remove_on_start"):
             system.pop(setting, None)
         if "provider" not in system:
-            system["data"] = [one for one in system["data"] if not isinstance(one, list)]
+            system["data"] = [point for point in system["data"] if not isinstance(point, list)]
         _units(rng, system)
     system["check_interval"] = rng.choice((1000, 2000))
     if rng.random() < VERIFIED:
@@ -70,25 +74,18 @@ def service_faults(
     system = configured(config).systems["s"]
     holders = [id for id, server in config["servers"].items() if "systems" in server]
     units = [unit for datum in system.data for unit in units_of(system, datum)]
-    kinds = ["fail-start", "slow-start", "slow-start", "slow-stop", "start-unit"]
-    kinds = kinds if system.units else []
-    if system.units and (system.fence or not system.exclusive):
-        kinds += ["fail-stop", "fail-stop"]
-    verifies = system.verify or system.verify_check
-    kinds += ["crash-unit"] * 3 * bool(system.units or verifies) + ["hang-unit"] * 2 * bool(
-        verifies
-    )
+    kinds = _fault_kinds(system)
     times = [*moments, rng.uniform(0, duration)]
-    faults = list[str]()
-    for kind in rng.choices(kinds, k=rng.randint(1, 4)) if kinds else ():
+    if not kinds:
+        return []
+    faults: list[str] = []
+    for kind in rng.choices(kinds, k=rng.randint(1, 4)):
         at = rng.choice(times) + rng.uniform(-1, 1)
         at = round(min(max(at, 0.001), duration - 0.01), 3)
         nodes = ",".join(holders) if rng.random() < 0.5 else rng.choice(holders)
         target = f"{nodes}/{rng.choice(units)}"
         if kind.endswith("-unit"):
-            again = rng.choice((1, 1, 3)) if kind == "crash-unit" else 1
-            repeats = (round(at + 2.2 * number, 3) for number in range(again))
-            faults += [f"{kind} {target}@{one}" for one in repeats if one < duration]
+            faults += _unit_events(rng, kind, target, at, duration)
             continue
         if kind == "slow-stop" and system.exclusive and not system.fence:
             target += f":{system.hook_timeout / 4:g}s"  # all stops together must fit
@@ -96,6 +93,30 @@ def service_faults(
             target += f":{rng.choice(SLOW)}s"
         faults.append(f"{kind} {target}@{at}-{round(rng.uniform(at + 0.005, duration), 3)}")
     return faults
+
+
+def _fault_kinds(system: System) -> list[str]:
+    """Return the kinds of fault that a system must tolerate, repeated to weight the choice."""
+    kinds = []
+    if system.units:
+        kinds += ["fail-start", "slow-start", "slow-start", "slow-stop", "start-unit"]
+        if system.fence or not system.exclusive:
+            kinds += ["fail-stop"] * 2
+    verifies = system.verify or system.verify_check
+    if system.units or verifies:
+        kinds += ["crash-unit"] * 3
+    if verifies:
+        kinds += ["hang-unit"] * 2
+    return kinds
+
+
+def _unit_events(
+    rng: random.Random, kind: str, target: str, at: float, duration: float
+) -> list[str]:
+    """Return a fault without an end time; a crash sometimes happens three times."""
+    count = rng.choice((1, 1, 3)) if kind == "crash-unit" else 1
+    times = (round(at + 2.2 * number, 3) for number in range(count))
+    return [f"{kind} {target}@{time}" for time in times if time < duration]
 
 
 def fence_faults(rng: random.Random, config: Mapping[str, Any], duration: float) -> list[str]:
@@ -132,7 +153,7 @@ def _rename(rng: random.Random, description: Settings) -> None:
     systems[new] = systems.pop(old)
     for server in description["servers"].values():
         if "systems" in server:
-            server["systems"] = [new if one == old else one for one in server["systems"]]
+            server["systems"] = [new if name == old else name for name in server["systems"]]
 
 
 def _readdress(rng: random.Random, description: Settings) -> None:

@@ -45,15 +45,15 @@ def shrink(
         if rule is None:
             raise ValueError("the schedule violates no invariant")
         fails = lambda candidate: broken(candidate) == rule  # noqa: E731
-    left = plays
+    plays_left = plays
     current = schedule
     progress = True
-    while progress and left > 0:
+    while progress and plays_left > 0:
         progress = False
         for simpler in _simplifications:
             for candidate in simpler(current):
-                left -= 1
-                if left < 0:
+                plays_left -= 1
+                if plays_left < 0:
                     return current
                 if _fails(fails, candidate):
                     current = candidate
@@ -79,16 +79,16 @@ def _fewer_faults(schedule: Schedule) -> Iterator[Schedule]:
     size = len(faults)
     while size > 0:
         for at in range(0, len(faults), size):
-            left = faults[:at] + faults[at + size :]
-            yield replace(schedule, faults=left)
+            remaining = faults[:at] + faults[at + size :]
+            yield replace(schedule, faults=remaining)
         size //= 2
 
 
 def _fewer_nodes(schedule: Schedule) -> Iterator[Schedule]:
     """Yield schedules with one node removed from a fault that names several."""
     for number, fault in enumerate(schedule.faults):
-        what, _, time = fault.rpartition("@")
-        kind, _, nodes = what.partition(" ")
+        action, _, time = fault.rpartition("@")
+        kind, _, nodes = action.partition(" ")
         if "," in nodes and "/" not in nodes:
             names = nodes.split(",")
             for name in names:
@@ -106,8 +106,8 @@ def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
             for place, time in enumerate(times):
                 rounded = f"{float(time):.{digits}f}"
                 if len(rounded) < len(time) and float(rounded) > 0:
-                    other = [*times[:place], rounded, *times[place + 1 :]]
-                    yield _with_fault(schedule, number, head + "-".join(other))
+                    new_times = [*times[:place], rounded, *times[place + 1 :]]
+                    yield _with_fault(schedule, number, head + "-".join(new_times))
     for share in (0.5, 0.75, 0.9):
         duration = round(schedule.duration * share, 1)
         last = max((fault.span.end or fault.span.begin for fault in schedule.parsed), default=0.0)

@@ -1,4 +1,7 @@
-"""The time limit for the stops and restarts that are under way when a schedule's faults end."""
+"""The time limit for the stops and restarts that are under way when a schedule's faults end.
+
+`play` waits for them with `StopLimit.wait` before it requires convergence.
+"""
 
 from __future__ import annotations
 
@@ -49,10 +52,12 @@ class StopLimit(WorldObserver):
         """
         world = self._world
         began = world.now
-        self._wait(lambda one: not _restarts(one), began + LEAVING)
+        self._wait(lambda machine: not _restarts(machine), began + LEAVING)
         self._wait(_restarts, began + LEAVING + RESTARTING)
         # This covers a hung `alive` with its rollback or a hung `down`, and the backoff after it.
-        hooks = 2 * max((one.hook_timeout for one in world.base.systems.values()), default=0.0)
+        hooks = 2 * max(
+            (system.hook_timeout for system in world.base.systems.values()), default=0.0
+        )
         world.run_until(lambda: not self._stopping(), hooks + LONGEST_PAUSE)
 
     def _wait(self, concerned: Callable[[Machine], bool], end: float) -> None:
@@ -61,11 +66,13 @@ class StopLimit(WorldObserver):
         A stop waits for state hooks, which run one at a time (R5), so their time does not count.
         """
         world = self._world
-        before = {id: one.state_hook_time for id, one in world.machines.items()}
+        before = {id: machine.state_hook_time for id, machine in world.machines.items()}
 
         def awaited() -> list[Machine]:
             stopping = filter(concerned, self._stopping())
-            return [one for one in stopping if world.now < end or not self._excused(one)]
+            return [
+                machine for machine in stopping if world.now < end or not self._excused(machine)
+            ]
 
         def deadline(machine: Machine) -> float:
             return end + min(machine.state_hook_time - before.get(machine.id, 0.0), STATE_HOOKS)
@@ -80,6 +87,7 @@ class StopLimit(WorldObserver):
         return list(filter(_stops, self._world.machines.values()))
 
     def _excused(self, machine: Machine) -> bool:
+        """Return whether a machine's hook hangs, or has failed or been slow during this stop."""
         started = self._started.get(machine.id, {}).values()
         hangs = any(self._world.now - began > SLOW for began in started)
         return hangs or self._hindered.get(machine.id) is machine.node
