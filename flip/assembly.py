@@ -1,4 +1,8 @@
-"""The assembly that the daemon and the simulator both run, each in its own environment."""
+"""The assembly that the daemon and the simulator both run, each in its own environment.
+
+`ReconfigurableNode` builds a `Node` from a `NodeEnvironment`, and adds the parts that reload and
+switch its configuration.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +49,8 @@ if TYPE_CHECKING:
 class NodeEnvironment:
     """Everything that differs between a real host and a simulated one; see also `Node`.
 
+    :ivar wall: returns the wall clock, in seconds.
+    :ivar failed: called when the node must exit.
     :ivar sync: runs a durable write in a thread.
     :ivar write: runs a write of the state database in a thread.
     :ivar in_thread: runs other blocking work in a thread.
@@ -97,7 +103,8 @@ class ReconfigurableNode(Node):
         self._env = env
         history = env.history
         self.guard: RemoteGuard | None = None
-        self._undone: tuple[Config, Failure] | None = None  # the last switch that failed midway
+        # The configuration and the error of the last switch that failed midway.
+        self._undone: tuple[Config, Failure] | None = None
         self._provide_guard(loaded.config)
         self.acceptor_store = store = None if stored is None else _acceptor_store(env, stored)
         self._reload = reload = Reload(
@@ -172,8 +179,10 @@ class ReconfigurableNode(Node):
 
     async def _switch(self, loaded: ActiveConfig) -> None:
         """Switch to a different configuration, completely or not at all."""
-        if self._undone is not None and self._undone[0] == loaded.config:
-            self._undone[1].raiseException()  # retries would keep switching back and forth
+        if self._undone is not None:
+            failed_config, failure = self._undone
+            if failed_config == loaded.config:
+                failure.raiseException()  # retries would keep switching back and forth
         if self._env.before_switch is not None:
             await self._env.before_switch(loaded)
         self._try_parts(loaded)
@@ -198,14 +207,14 @@ class ReconfigurableNode(Node):
         config = loaded.config
         systems = [config.systems[name] for name in config.me.systems]
         prober = env.prober(loaded)
-        if any(check.kind == "link" for one in systems for check in one.checks):
+        if any(check.kind == "link" for system in systems for check in system.checks):
             prober.links()
         if _checks_use_tls(config) and not _checks_use_tls(self.config):
             import_module("flip.checks.tls")
         if self.parts.addresses is None and with_addresses(config, config.me.systems):
             import_provider()
             env.kernel()
-        if self.guard is None and any(one.guarded for one in systems):
+        if self.guard is None and any(system.guarded for system in systems):
             env.guard(config, 0.0)
         if config.witness:
             env.echo()
@@ -214,7 +223,7 @@ class ReconfigurableNode(Node):
     def _provide_guard(self, config: Config) -> None:
         """Create the lease watchdog if a system needs one, and give it the new settings."""
         systems = [config.systems[name] for name in config.me.systems]
-        needed = any(one.guarded for one in systems)
+        needed = any(system.guarded for system in systems)
         if self.guard is None and not (needed or self._env.left_armed(config)):
             return
         from flip.guard.daemon import longest_hook  # slow to import
@@ -228,7 +237,9 @@ class ReconfigurableNode(Node):
 
 
 def _checks_use_tls(config: Config) -> bool:
-    return any(one.uses_tls for name in config.me.systems for one in config.systems[name].probed)
+    return any(
+        check.uses_tls for name in config.me.systems for check in config.systems[name].probed
+    )
 
 
 def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:

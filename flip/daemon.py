@@ -107,9 +107,10 @@ class Daemon(MultiService):
         self._signals = Signals(reactor, self._output, self._reload_on_signal)
         self._systemd = systemd or SystemdLink(os.environ)
         self._reporter = SystemdReporter(reactor, self._systemd)
-        self._prepared = self._restarting = False
+        self._prepared = False  # whether `privilegedStartService` has run
+        self._restarting = False
         self._started = started
-        self._not_realtime: str | None = None
+        self._not_realtime: str | None = None  # why real-time priority was denied
         self._state_dir = config.state_dir
         running_hooks = RunningHooks(config.state_dir / "hooks")
         reexec.set_inheritable(ticket.descriptors if ticket else (), False)
@@ -119,10 +120,11 @@ class Daemon(MultiService):
         )
         environ = os.environ | {"FLIP_GATE": self._hooked.name}
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
-        loaded, stored = consensus_state or (
-            ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {}),
-            None,
-        )
+        stored: AcceptorState | None = None
+        if consensus_state is None:
+            loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
+        else:
+            loaded, stored = consensus_state
         disk = StateDirectory(config.state_dir)
         history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
         environment = NodeEnvironment(
@@ -156,7 +158,7 @@ class Daemon(MultiService):
             disk,
             node.acceptor_store,
         )
-        further: dict[str, Command] = {
+        extra_commands: dict[str, Command] = {
             "apply": node.config_commands.apply,
             "config": node.config_commands.config,
             "plan": node.config_commands.plan,
@@ -170,7 +172,7 @@ class Daemon(MultiService):
         self.control = ControlService(
             reactor,
             config.control,
-            commands(node, node.file_watch.reload, further),
+            commands(node, node.file_watch.reload, extra_commands),
             next(iter(directories(os.environ, os.geteuid())), None),
         )
         self.web = WebService(reactor, config.http, node)
@@ -249,8 +251,11 @@ class Daemon(MultiService):
                 parent=volatile.PARENTS[0],
             )
 
-    def _report_priority(self, why: str | None) -> None:
-        message = why and f"no real-time priority, so timers may be late on a busy host: {why}"
+    def _report_priority(self, reason: str | None) -> None:
+        """Raise the alarm with the reason why real-time priority was denied, or clear it."""
+        message = None
+        if reason:
+            message = f"no real-time priority, so timers may be late on a busy host: {reason}"
         self.node.parts.alarms.set(AlarmCode.REALTIME_DENIED, message)
 
     def _in_thread(self, work: Callable[..., Any], *args: object) -> Deferred[Any]:
@@ -339,6 +344,7 @@ class Daemon(MultiService):
         self._reactor.callLater(0, self._stop_reactor)  # after the response has been queued
 
     def _state_for_next_run(self) -> str | None:
+        """Return the encoded restart ticket, or None if this process should exit instead."""
         ticket = self.node.next_ticket
         if self._signals.stop_signalled:
             if ticket is None or not ticket.keeps:
@@ -348,7 +354,9 @@ class Daemon(MultiService):
         reexec.set_inheritable(ticket.descriptors if ticket else (), True)
         config = self.node.config
         state_dir = str(leave_state(config))
-        return encode_ticket(ticket and replace(ticket, state_dir=state_dir, id=config.id))
+        if ticket is not None:
+            ticket = replace(ticket, state_dir=state_dir, id=config.id)
+        return encode_ticket(ticket)
 
     def _fail(self) -> None:
         # twistd exits with status 0 whenever the reactor stops without a signal.
@@ -387,6 +395,7 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
 
 
 def _left_armed(config: Config) -> bool:
+    """Return whether an earlier run has left the watchdog device armed."""
     paths = volatile.VolatileFile(config.state_dir / RECORD).for_reading()
     if not any(map(os.path.exists, paths)):
         return False

@@ -3,6 +3,9 @@
 `flip` installs `Moved` as an import hook. The old names in a module that has moved are added when a
 program imports it by one of its old names. The members of its classes are added in any case,
 because a program may receive their instances from elsewhere.
+
+`flip.released` has the tables. A path is a dotted name as a release had it: a module, followed by a
+function, a class, or a class and its member.
 """
 
 from __future__ import annotations
@@ -23,6 +26,8 @@ if TYPE_CHECKING:
 class _Table:
     """The entries of `MEMBERS` for some released modules, by released path.
 
+    :ivar renamed: the current name of each path, or the dotted path of its replacement.
+    :ivar arguments: for each path, the current name of each released keyword argument.
     :ivar paths: these entries and those of the other tables for the same modules.
     """
 
@@ -44,6 +49,7 @@ class _Table:
 
 
 def _lines(module: str) -> list[str]:
+    """Return the lines of `MEMBERS` that belong to a released module."""
     if module not in _OFFSETS:
         return []
     start = _OFFSETS[module]
@@ -78,7 +84,7 @@ class Moved:
             loader: Loader = self  # type: ignore[assignment]
             return ModuleSpec(name, loader)
         aliased = name.startswith("flip.") and any(
-            one in _ADAPTED or one in _OFFSETS for one in (name, *_former_names(name))
+            module in _ADAPTED or module in _OFFSETS for module in (name, *_former_names(name))
         )
         spec = PathFinder.find_spec(name, path) if aliased else None
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
@@ -162,6 +168,7 @@ for _path in (*SIGNATURES, *DECORATED, *TAKE_NODE):
 
 
 def _add_aliases(module: ModuleType, table: _Table) -> None:
+    """Add each released name in a table to a module or to its class there."""
     lazy: dict[str, str] = {}  # imported on first use
     for path in table.paths:
         parent, _, old = path.rpartition(".")
@@ -187,7 +194,7 @@ def _add_aliases(module: ModuleType, table: _Table) -> None:
 
     def moved(name: str) -> object:
         if name == "__all__":
-            return sorted({*vars(moved)["lazy"], *(one for one in vars(module) if one[0] != "_")})
+            return sorted({*vars(moved)["lazy"], *(key for key in vars(module) if key[0] != "_")})
         if name not in lazy:
             return fallback(name)
         return _resolve(lazy[name])
@@ -224,7 +231,7 @@ def _replace_names(released: ModuleType, current: ModuleType) -> None:
         if name == "__all__":
             paths = (path.rpartition(".") for path in REPLACED)
             replaced = {old for home, _, old in paths if home == released.__name__}
-            return sorted(replaced.union(one for one in vars(current) if not one.startswith("_")))
+            return sorted(replaced.union(key for key in vars(current) if not key.startswith("_")))
         path = f"{released.__name__}.{name}"
         if path in MOVED:
             return importlib.import_module(path)
@@ -235,6 +242,7 @@ def _replace_names(released: ModuleType, current: ModuleType) -> None:
 
 
 def _resolve(path: str) -> object:
+    """Import and return the object with a dotted path."""
     home, _, name = path.rpartition(".")
     return getattr(importlib.import_module(home), name)
 
@@ -250,7 +258,7 @@ def _accepting(
         paths = (*earlier, path) if path not in earlier else earlier
         keywords = vars(function)["released_keywords"] | keywords
         function = vars(function)["current"]
-    adapters = tuple(SIGNATURES[one] for one in paths if one in SIGNATURES)
+    adapters = tuple(SIGNATURES[released] for released in paths if released in SIGNATURES)
     takes_node = not TAKE_NODE.isdisjoint(paths)
 
     @wraps(function)
@@ -278,6 +286,7 @@ def _accepting(
 def _fits(
     function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
 ) -> bool:
+    """Return whether a function's signature accepts these arguments."""
     from inspect import signature
 
     try:
@@ -290,6 +299,7 @@ def _fits(
 def _with_node(
     function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
 ) -> tuple[tuple[object, ...], dict[str, object]]:
+    """Return the arguments, with a callable `running` wrapped as a `RunningNode`."""
     from inspect import signature
 
     given = signature(function).bind(*args, **kwargs)
@@ -310,6 +320,7 @@ class _Running:
 
 
 def _forwarding(name: str) -> property:
+    """Return a property that reads and writes a different attribute."""
     return property(lambda self: getattr(self, name), lambda self, to: setattr(self, name, to))
 
 

@@ -132,7 +132,7 @@ class Node(OrderedService):
         self._ticket = ticket
         self._muted = ticket.muted if ticket else None
         self.next_ticket: RestartTicket | None = None
-        self._previous = config
+        self._previous = config  # the configuration before the last switch
 
     @property
     def config(self) -> Config:
@@ -178,11 +178,13 @@ class Node(OrderedService):
             membership.refusals.ready()
 
     def _components(self) -> list[Component]:
-        """Return the child services in start and reconfiguration order; they stop in reverse."""
+        """Return the child services in start and reconfiguration order; they stop in reverse.
+
+        `remembers` takes a function that returns a dictionary, which is what ``{...}.copy`` is.
+        """
         parts = self.parts
         config = self.config
         membership = parts.membership
-        consensus = parts.consensus
         reconciler = parts.reconciler
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
@@ -274,11 +276,7 @@ class Node(OrderedService):
                 switch=units.switch,
                 remembers={"units": units}.copy,
             ),
-            *(
-                [Component("consensus", start=consensus.start, stop=consensus.stop)]
-                if consensus is not None
-                else []
-            ),
+            *self._consensus_components(),
             Component(
                 "notify scripts",
                 start=lambda: self._scripts.start(config, self._hooks, ticket.roles, self.journal),
@@ -303,6 +301,12 @@ class Node(OrderedService):
             ),
         ]
 
+    def _consensus_components(self) -> list[Component]:
+        consensus = self.parts.consensus
+        if consensus is None:
+            return []
+        return [Component("consensus", start=consensus.start, stop=consensus.stop)]
+
     def switch(
         self,
         config: Config,
@@ -321,7 +325,8 @@ class Node(OrderedService):
 
         :param guard: this node's guard, if it has one.
         """
-        self._previous, self._config.current = self.config, config
+        self._previous = self.config
+        self._config.current = config
         self._keys = keys
         self._hooks = hooks
         self._prober = prober
@@ -336,8 +341,9 @@ class Node(OrderedService):
         journal = self.journal
         reactor = self.reactor
         rng = self._rng
+        # This run's first incarnation, which exceeds those of all earlier runs.
         birth = max(int(self._wall() * 1000), journal.incarnation + 1)
-        boot = rng.getrandbits(63)
+        boot = rng.getrandbits(63)  # identifies this run
         self._seal = seal = Seal(
             self._keys, config.id, boot, config.servers, ciphers=self._ciphers, wall=self._wall
         )
@@ -489,6 +495,7 @@ class Node(OrderedService):
             self.parts.reconciler.claim_added(before)
 
     async def _leave(self) -> None:
+        """Leave the cluster, or keep the resources if a graceful restart has set a deadline."""
         deadline = self.restart.deadline
         addresses = self.parts.addresses
         if deadline is None:
@@ -517,6 +524,7 @@ class Node(OrderedService):
         self._alarms.publish()
 
     def _duplicate_id(self, younger: bool) -> None:
+        """Report a second process with this node's ID; exit if this one is the younger."""
         prefix = f"duplicate node ID {self.config.id}"
         if not younger:
             message = f"{prefix}: the other process started later and must exit"

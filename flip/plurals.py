@@ -8,7 +8,9 @@ def quantity(count: int, noun: str, plural: str | None = None) -> str:
 
     :param plural: needed unless it is `noun` with an "s", as for "node is" and "nodes are".
     """
-    return f"{count} {noun if count == 1 else plural or f'{noun}s'}"
+    if count == 1:
+        return f"{count} {noun}"
+    return f"{count} {plural}" if plural else f"{count} {noun}s"
 
 
 def portion(part: int, total: int, noun: str) -> str:

@@ -30,8 +30,8 @@ def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
     """Yield what a node with this process's rights could not do."""
     from flip.kernel import capabilities
 
-    for name, why in preflight.problems(config.state_dir, config.control).items():
-        yield ValidationIssue((name,), f"cannot be used: {why}")
+    for name, reason in preflight.problems(config.state_dir, config.control).items():
+        yield ValidationIssue((name,), f"cannot be used: {reason}")
     provided = [name for name in config.me.systems if config.systems[name].provider is not None]
     if provided and (missing := capabilities.problem(capabilities.missing())):
         where = ("cluster", "system", provided[0], "provider")
@@ -39,7 +39,7 @@ def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
     if config.witness is not None:
         from flip.membership import ping
 
-        families = [AF_INET6 if ":" in one else AF_INET for one in config.witness.addresses]
+        families = [AF_INET6 if ":" in address else AF_INET for address in config.witness.addresses]
         if missing := ping.complaint(families):
             yield ValidationIssue(("witness",), f"cannot be pinged here: {missing}")
 
@@ -79,9 +79,9 @@ def unit_faults(
     from flip.units.survey import survey
 
     systems = with_units(config)
-    found = survey(systemd, systems, permissions=permissions)
+    findings = survey(systemd, systems, permissions=permissions)
     for system in systems:
-        for fault in found.faults_of(system):
+        for fault in findings.faults_of(system):
             where = ("cluster", "system", system.name, "units")
             yield ValidationIssue(where, f"on {config.id}, {fault}"), fault
 
@@ -124,10 +124,12 @@ async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
         config = loaded.config
         issues = [*missing_permissions(config), *tls_warnings(config, expiry=False)]
     except ConfigError as error:
-        placed = (Problem(one.place or error.path, one.message) for one in error.problems)
+        placed = (
+            Problem(problem.place or error.path, problem.message) for problem in error.problems
+        )
         return Rehearsal(tuple(placed), (), own_user())
     issues += (issue for issue, _ in unit_faults(config, Systemd(), permissions=True))
-    problems = tuple(one.problem for one in issues)
+    problems = tuple(issue.problem for issue in issues)
     prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)
     return Rehearsal(problems, tuple(await failed_checks(config, prober, reactor)), own_user())
 

@@ -50,7 +50,7 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
 def _find_plugin(running: Predecessor) -> None:
     """Look for the plugin as twistd does. Other launchers may search a path of their own."""
     standard = any(Path(word).name in ("twistd", "twist") for word in running.argv)
-    if standard and not any(one.tapname == "flip" for one in getPlugins(IServiceMaker)):
+    if standard and not any(plugin.tapname == "flip" for plugin in getPlugins(IServiceMaker)):
         raise CannotRestart(
             "twisted/plugins/flip_plugin.py is missing or unreadable. Install flip again."
         )

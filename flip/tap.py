@@ -24,7 +24,8 @@ from flip.process.systemd import SystemdLink
 
 SWITCH_INTERVAL = 0.001  # seconds for which a busy thread can block the reactor; Python has 5 ms
 TWISTD_PIDFILE = "twistd.pid"  # twistd's default
-RELEASE = ("-P", "-m", "flip.failed_start")  # if a run cannot take over what its predecessor kept
+# Python's arguments for the program that releases what the previous run kept, if this run fails.
+RELEASE = ("-P", "-m", "flip.failed_start")
 
 
 class Options(usage.Options):
@@ -95,13 +96,18 @@ def makeService(options: Mapping[str, Any]) -> IService:
     reexec.keep_signals_across_forks()
     systemd = SystemdLink(os.environ)
     try:
-        fresh, former = partial(secrets.token_hex, 8), options.get("former_state_dir")
-        loaded, stored = start(options["config"], options["id"], fresh, former)
+        new_token = partial(secrets.token_hex, 8)
+        former_state_dir = options.get("former_state_dir")
+        loaded, stored = start(options["config"], options["id"], new_token, former_state_dir)
     except FlipError as error:
         print_error(str(error))
         systemd.notify(STATUS=summary(error))
         # At boot, the address that identifies this host may appear later, so systemd must retry.
-        places = {one.place for one in error.problems} if isinstance(error, ConfigError) else set()
+        places = (
+            {problem.place for problem in error.problems}
+            if isinstance(error, ConfigError)
+            else set()
+        )
         retry = systemd.enabled and options["id"] is None and places == {"id"}
         fallback.status = 1 if retry else BAD_CONFIGURATION
         raise SystemExit(fallback.status) from None

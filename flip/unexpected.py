@@ -40,7 +40,7 @@ class UnexpectedErrors:
         except (FlipError, CancelledError):
             raise
         except Exception as error:
-            *_, (frame, line) = walk_tb(error.__traceback__)
+            *_, (frame, line) = walk_tb(error.__traceback__)  # the innermost frame
             origin = type(error).__name__, frame.f_code.co_filename, line
             if origin not in self._logged:
                 self._logged.add(origin)

@@ -16,11 +16,14 @@ def is_template(unit: str) -> bool:
 
 def escape(text: str) -> str:
     """Return a text as `systemd-escape` writes it in a unit name."""
-    escaped = "".join(
-        chr(byte) if byte in _PLAIN else "-" if byte == ord("/") else f"\\x{byte:02x}"
-        for byte in text.encode(errors="surrogatepass")
-    )
+    escaped = "".join(map(_escape_byte, text.encode(errors="surrogatepass")))
     return f"\\x2e{escaped[1:]}" if escaped.startswith(".") else escaped
+
+
+def _escape_byte(byte: int) -> str:
+    if byte in _PLAIN:
+        return chr(byte)
+    return "-" if byte == ord("/") else f"\\x{byte:02x}"
 
 
 def instance(unit: str, datum: str) -> str:

@@ -41,8 +41,8 @@ def find(root: Path) -> str:
 
 def _in_metadata(file: Path) -> str:
     with suppress(OSError):
-        if found := re.search(rb"(?m)^Version: ([!-~]+)", file.read_bytes()):
-            return found[1].decode()
+        if match := re.search(rb"(?m)^Version: ([!-~]+)", file.read_bytes()):
+            return match[1].decode()
     return f"{NEXT}.dev0"
 
 

@@ -1,5 +1,7 @@
 """Keeps the records that must outlive a node's processes, but not the host's uptime, in memory.
 
+The records say which hooks are running, and whether the watchdog device is armed.
+
 They are written around every hook and between watchdog keepalives, and a successor relies on them
 at once. On a disk that hangs, they would block the writer. A thread would not help: its records
 would be late, and while it hangs, its process cannot die and release its locks.

@@ -7,8 +7,8 @@ import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-YOUNG_OBJECTS = 2000
-NEVER = 2**30
+YOUNG_OBJECTS = 2000  # new objects per collection during the imports
+NEVER = 2**30  # a threshold that is never reached
 OBJECTS_PER_POINT = 20  # at most this many outlive the acquisition of a data point
 # New objects per collection: Python's default, and as many as it scans in about 10 ms.
 FEWEST = gc.get_threshold()[0]

@@ -24,10 +24,11 @@ class Lineage:
         """Return whether all these processes have exited; False if the system does not tell."""
         if not self._command:
             return False
+        # The state is the letter after the name, which is in parentheses; see proc(5).
         state = _read(self._process / "stat").rpartition(b") ")[2][:1]
-        if state not in (b"", b"Z"):
+        if state not in (b"", b"Z"):  # neither gone nor a zombie
             return False
-        return all(_read(one / "cmdline") != self._command for one in PROC.glob("[0-9]*"))
+        return all(_read(process / "cmdline") != self._command for process in PROC.glob("[0-9]*"))
 
 
 def _read(path: Path) -> bytes:

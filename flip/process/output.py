@@ -128,6 +128,7 @@ class Output:
             sink.renew()
 
     def _spooled(self, observer: ILogObserver) -> ILogObserver:
+        """Return a non-blocking observer to use in place of one of twistd's."""
         if isinstance(observer, FileLogObserver):
             # Twisted has no public name for the file. Without it, this is like any other observer.
             file: Any = getattr(observer, "_outFile", None)
@@ -161,12 +162,12 @@ class Output:
         # The journal records the time and the level itself.
         as_text = as_message if journal else observer.formatEvent
 
-        def made(event: LogEvent) -> str:
+        def format_line(event: LogEvent) -> str:
             text = as_object(event) if self.json else escape_text(as_text(event) or "")
             return with_severity(text, event) if text and journal else text
 
         self.files.append(sink)
-        return self._add(Spool(write, lambda *gap: made(_gap(*gap))), made)
+        return self._add(Spool(write, lambda *gap: format_line(_gap(*gap))), format_line)
 
     def _add(self, spool: Spool[T], make: Callable[[LogEvent], T | None]) -> ILogObserver:
         self._spools.append(spool)
@@ -265,11 +266,11 @@ def _publish(publisher: LogPublisher, events: Sequence[LogEvent]) -> None:
 
 def _gap(count: int, seconds: float) -> LogEvent:
     """Return the warning that takes the place of dropped log lines."""
-    made: list[LogEvent] = []
-    Logger("flip.log", observer=cast(ILogObserver, made.append)).warn(
+    events: list[LogEvent] = []
+    Logger("flip.log", observer=cast(ILogObserver, events.append)).warn(
         "{lines} dropped: the log destination was blocked for {seconds:.0f} s",
         count=count,
         lines=quantity(count, "log line was", "log lines were"),
         seconds=seconds,
     )
-    return made[0]
+    return events[0]

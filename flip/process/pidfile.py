@@ -45,11 +45,12 @@ def _may_be(pid: int, node: str | None) -> bool:
         return True  # twistd handles a PID that does not exist
     if not any("twist" in word for word in words):
         return False
-    other = _id_in(words)
-    return node is None or other is None or other == node
+    process_node = _id_in(words)
+    return node is None or process_node is None or process_node == node
 
 
 def _id_in(words: list[str]) -> str | None:
+    """Return the value of ``--id`` in a command line, or None."""
     for word, following in zip(words, [*words[1:], ""], strict=True):
         if word == "--id":
             return following

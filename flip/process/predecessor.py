@@ -1,6 +1,9 @@
 """The running daemon, as the check of its successor sees it.
 
-The daemon describes itself in the environment. For one of an older version, /proc has the facts.
+Before ``flip restart``, the daemon runs `flip.startup_check` of the installed version as a child
+process. That check must not mistake the daemon's own sockets and files for obstacles. The daemon
+describes itself in the environment variable `DESCRIPTION`. A daemon of an older version does not,
+so the facts are then read from /proc; see proc(5).
 """
 
 from __future__ import annotations
@@ -17,11 +20,19 @@ import msgspec
 
 DESCRIPTION = "FLIP_PREDECESSOR"
 LISTENING = "0A"  # the state of a TCP socket in /proc/net
+_TABLES = ("udp", "udp6", "tcp", "tcp6")  # the files in /proc/net
+# The columns of those tables.
+_LOCAL_ADDRESS = 1
+_STATE = 3
+_INODE = 9
+
+_Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class Predecessor(msgspec.Struct, frozen=True):
     """A daemon that is about to execute the installed version. Fields are only ever added.
 
+    :ivar argv: its command line.
     :ivar moves_state: whether it moves its state if `state_dir` was edited.
     :ivar serves: the systems in which it serves something; None if it does not tell.
     """
@@ -34,7 +45,12 @@ class Predecessor(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, parent: int, environ: Mapping[str, str]) -> Predecessor | None:
-        """Return the daemon that has started this process, or None if it was no daemon."""
+        """Return the daemon that has started this process, or None if it was no daemon.
+
+        A daemon of an older version is recognized by its open state database.
+
+        :param parent: the ID of the parent process.
+        """
         if DESCRIPTION in environ:
             return msgspec.json.decode(environ[DESCRIPTION], type=cls)
         with suppress(OSError):
@@ -55,56 +71,68 @@ class Predecessor(msgspec.Struct, frozen=True):
 
     def written_files(self) -> list[Path]:
         """Return links to the regular files that it is known to have open for writing."""
-        found = []
+        links = []
         for link in Path(f"/proc/{self.pid}/fd").glob("*"):
             with suppress(OSError):  # closed meanwhile
                 if link.lstat().st_mode & stat.S_IWUSR and link.is_file():
-                    found.append(link)
-        return found
+                    links.append(link)
+        return links
 
     def listens_on(self, address: str, port: int) -> bool:
         """Return whether it is known to have a socket on exactly this address and port."""
         with suppress(OSError):
-            own, wanted = set(_open_files(self.pid)), ipaddress.ip_address(address)
-            return any(ip == wanted and f"socket:[{inode}]" in own for ip, inode in _bound(port))
+            open_files = set(_open_files(self.pid))
+            wanted = ipaddress.ip_address(address)
+            return any(ip == wanted and socket in open_files for ip, socket in _sockets_on(port))
         return False
 
     def frees(self, address: str, port: int) -> bool:
-        """Return whether no other process keeps UDP or TCP from being bound, as far as is known."""
+        """Return whether an address and port will be free for UDP and TCP once the daemon exits.
+
+        They are not if a different process has a conflicting socket. True if /proc does not tell.
+        """
         try:
-            own, bound = set(_open_files(self.pid)), list(_bound(port))
+            open_files = set(_open_files(self.pid))
+            sockets = list(_sockets_on(port))
         except OSError:
             return True
         wanted = ipaddress.ip_address(address)
-        return not any(
-            f"socket:[{inode}]" not in own and _overlap(ip, wanted) for ip, inode in bound
-        )
+        return not any(socket not in open_files and _overlap(ip, wanted) for ip, socket in sockets)
 
 
-_Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
+def _overlap(first: _Ip, second: _Ip) -> bool:
+    """Return whether sockets on these addresses conflict if they have the same port."""
+    return first.packed == second.packed or _covers(first, second) or _covers(second, first)
 
 
-def _overlap(one: _Ip, other: _Ip) -> bool:
-    return one.packed == other.packed or any(
-        wide.is_unspecified and wide.version >= narrow.version
-        for wide, narrow in ((one, other), (other, one))
-    )
+def _covers(wildcard: _Ip, address: _Ip) -> bool:
+    """Return whether `wildcard` is one that includes an address; ``::`` also includes IPv4."""
+    return wildcard.is_unspecified and wildcard.version >= address.version
 
 
 def _open_files(pid: int) -> Iterator[str]:
+    """Yield the target of each descriptor of a process: a path, or ``socket:[INODE]``."""
     for link in Path(f"/proc/{pid}/fd").iterdir():
         with suppress(FileNotFoundError):  # closed meanwhile
             yield os.readlink(link)
 
 
-def _bound(port: int) -> Iterator[tuple[_Ip, str]]:
-    """Yield the address and the inode of each UDP socket and TCP listener on a port."""
-    for table in filter(Path.exists, map(Path("/proc/net").joinpath, _TABLES)):
-        for fields in map(str.split, table.read_text().splitlines()[1:]):
-            address, _, number = fields[1].partition(":")
-            if int(number, 16) == port and ("udp" in table.name or fields[3] == LISTENING):
-                words = [int(address[at : at + 8], 16) for at in range(0, len(address), 8)]
-                yield ipaddress.ip_address(struct.pack(f"={len(words)}I", *words)), fields[9]
+def _sockets_on(port: int) -> Iterator[tuple[_Ip, str]]:
+    """Yield the address and the link target of each UDP socket and TCP listener on a port."""
+    for protocol in _TABLES:
+        table = Path("/proc/net", protocol)
+        if not table.exists():
+            continue
+        for row in table.read_text().splitlines()[1:]:  # the first line is a heading
+            fields = row.split()
+            hex_address, _, hex_port = fields[_LOCAL_ADDRESS].partition(":")
+            if int(hex_port, 16) != port:
+                continue
+            if "udp" in protocol or fields[_STATE] == LISTENING:
+                yield _parse_address(hex_address), f"socket:[{fields[_INODE]}]"
 
 
-_TABLES = ("udp", "udp6", "tcp", "tcp6")
+def _parse_address(text: str) -> _Ip:
+    """Parse an address of /proc/net: 32-bit words in the host's byte order, in hexadecimal."""
+    words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
+    return ipaddress.ip_address(struct.pack(f"={len(words)}I", *words))

@@ -22,8 +22,8 @@ def problems(state_dir: Path, control: Path) -> dict[str, str]:
     node.
     """
     with _as_owner(state_dir):
-        found = {"state_dir": _unwritable(state_dir), "control": _unusable(control)}
-    return {name: problem for name, problem in found.items() if problem is not None}
+        problems_by_setting = {"state_dir": _unwritable(state_dir), "control": _unusable(control)}
+    return {name: problem for name, problem in problems_by_setting.items() if problem is not None}
 
 
 def access_remedy(state_dir: Path) -> str:
@@ -35,6 +35,7 @@ def access_remedy(state_dir: Path) -> str:
 
 @contextmanager
 def _as_owner(path: Path) -> Iterator[None]:
+    """Act with the rights of a path's owner if this is root; otherwise change nothing."""
     owner = 0
     with suppress(OSError):
         owner = path.stat().st_uid
@@ -71,24 +72,25 @@ def _unwritable(directory: Path) -> str | None:
 
 
 def _inaccessible(directory: Path) -> str | None:
-    here = directory
-    while not os.path.lexists(here) and here != here.parent:
-        here = here.parent
-    if not here.is_dir():
-        return f"{here} is not a directory"
-    if not os.access(here, os.R_OK | os.W_OK | os.X_OK, effective_ids=True):
-        make = "" if here == directory else f", so {directory} cannot be created"
-        return f"{_user()} cannot write to {here}{make}"
+    """Return why a directory, or else its nearest existing ancestor, cannot be written."""
+    ancestor = directory
+    while not os.path.lexists(ancestor) and ancestor != ancestor.parent:
+        ancestor = ancestor.parent
+    if not ancestor.is_dir():
+        return f"{ancestor} is not a directory"
+    if not os.access(ancestor, os.R_OK | os.W_OK | os.X_OK, effective_ids=True):
+        consequence = "" if ancestor == directory else f", so {directory} cannot be created"
+        return f"{_user()} cannot write to {ancestor}{consequence}"
     return None
 
 
 def _unusable(control: Path) -> str | None:
     """Return why the control socket cannot be created; a running node's socket is no error."""
     try:
-        found = control.lstat()
+        status = control.lstat()
     except OSError:  # the socket does not exist, or its directory is inaccessible
         return _inaccessible(control.parent) or _no_socket(control)
-    if not stat.S_ISSOCK(found.st_mode):
+    if not stat.S_ISSOCK(status.st_mode):
         return f"{control} exists and is not a socket"
     try:
         if is_listening(control):
@@ -96,7 +98,7 @@ def _unusable(control: Path) -> str | None:
     except OSError as error:
         return f"{control} belongs to a different user: {error.strerror} for {_user()}"
     directory = control.parent.stat()
-    owners = {0, found.st_uid, directory.st_uid}
+    owners = {0, status.st_uid, directory.st_uid}
     if directory.st_mode & stat.S_ISVTX and os.geteuid() not in owners:
         return f"{control} is a stale socket of a different user, and {_user()} cannot remove it"
     return _inaccessible(control.parent) or _no_socket(control)
@@ -146,8 +148,8 @@ def _no_socket(control: Path) -> str | None:
         return None
     trial = control.with_name(f".{os.getpid()}")
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as one:
-            one.bind(str(trial))
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as trial_socket:
+            trial_socket.bind(str(trial))
         trial.unlink()
     except OSError as error:
         return f"cannot create a socket in {control.parent}: {error.strerror or error}"

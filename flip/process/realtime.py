@@ -71,14 +71,15 @@ def problem(priority: int) -> str | None:
     """
     import threading  # imported late, because the guard does not need it
 
-    found: list[str | None] = []
-    trial = threading.Thread(target=lambda: found.append(enter(priority)))
+    results: list[str | None] = []
+    trial = threading.Thread(target=lambda: results.append(enter(priority)))
     trial.start()
     trial.join()
-    return found[0]
+    return results[0]
 
 
 def _missing(priority: int) -> str:
+    """Return the likely reason why the kernel has denied this real-time priority."""
     limit = resource.getrlimit(resource.RLIMIT_RTPRIO)[0]
     if _capable():
         return (
@@ -97,9 +98,11 @@ def _missing(priority: int) -> str:
 
 
 def _capable() -> bool:
+    """Return whether this process has CAP_SYS_NICE."""
     try:
         with open("/proc/self/status", encoding="utf-8", errors="replace") as status:
-            found = next((line for line in status if line.startswith("CapEff:")), "CapEff: 0")
+            effective = next((line for line in status if line.startswith("CapEff:")), "CapEff: 0")
     except OSError:  # a chroot, or not Linux
         return False
-    return bool(int(found.split()[1], 16) >> CAP_SYS_NICE & 1)
+    capabilities = int(effective.split()[1], 16)
+    return bool(capabilities & (1 << CAP_SYS_NICE))

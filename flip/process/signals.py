@@ -30,6 +30,7 @@ CRASHES = {
     signal.SIGTRAP,
 }  # fmt: skip
 HARMLESS = {signal.SIGCHLD, signal.SIGCONT, signal.SIGURG, signal.SIGWINCH}
+# The signals that cannot be caught, or that have their own handling.
 OWN = {signal.SIGKILL, signal.SIGSTOP, signal.SIGTERM, signal.SIGINT, signal.SIGHUP}
 
 Reaction = Callable[[int], None]
@@ -93,6 +94,7 @@ class Signals:
         self._reactor.callWhenRunning(os.kill, os.getpid(), number)
 
     def _follow_reactor(self) -> None:
+        """Wrap the handlers for SIGTERM and SIGINT that the reactor has installed."""
         for number, stop in (
             (signal.SIGTERM, self._reactor.sigTerm),
             (signal.SIGINT, self._reactor.sigInt),
@@ -101,6 +103,8 @@ class Signals:
                 signal.signal(number, self._stop_by(stop))
 
     def _stop_by(self, stop: Callable[..., None]) -> Callable[[int, FrameType | None], None]:
+        """Return a handler that calls `stop` once; a later Ctrl-C forces an exit."""
+
         def handle(number: int, frame: FrameType | None) -> None:
             self.stop_signalled = True
             if self._stop_requested is None:
@@ -117,6 +121,7 @@ class Signals:
         return handle
 
     def _end(self, number: int) -> None:
+        """Shut down gracefully after a signal that would otherwise be fatal."""
         self.stop_signalled = True
         if self._stop_requested is None:
             self.leaving()
@@ -129,6 +134,7 @@ class Signals:
             self._reactor.stop()
 
     def _hung_up(self, number: int) -> None:
+        """Handle SIGHUP: shut down at a terminal, and otherwise reopen the log and reload."""
         if self._at_terminal:
             self.stop_signalled = True
             self._warn("terminal closed, shutting down", number)
@@ -147,8 +153,8 @@ class Signals:
 
     def _ignore(self, number: int) -> None:
         suspends = number == signal.SIGTSTP
-        why = "peers would declare a suspended node down" if suspends else "flip does not use it"
-        self._warn(f"ignoring {{name}}: {why}", number)
+        reason = "peers would declare a suspended node down" if suspends else "flip does not use it"
+        self._warn(f"ignoring {{name}}: {reason}", number)
 
     def _warn(self, text: str, number: int) -> None:
         self._reactor.callFromThread(lambda: _log.warn(text, name=_name(number)))

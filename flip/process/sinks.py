@@ -30,7 +30,7 @@ class SharedStream:
     def __init__(self, fd: int, leaving: threading.Event) -> None:
         self._fd = fd
         self._leaving = leaving
-        self._renewed = False
+        self._renewed = False  # whether `renew` was called since the last write
         self._path = _path_of(fd)
         for file in (fd, STANDARD_ERROR):
             if _path_of(file) is not None:
@@ -79,9 +79,9 @@ class SharedStream:
             if created:  # keep the old file's permissions
                 os.fchmod(fresh, stat.S_IMODE(os.fstat(self._fd).st_mode))
         except OSError as error:
-            why = f"cannot reopen {self._path} ({error.strerror}); still logging to this file\n"
+            message = f"cannot reopen {self._path} ({error.strerror}); still logging to this file\n"
             # the old file is the only place left to report this
-            self._write_some(os.fsencode(why))
+            self._write_some(os.fsencode(message))
             return
         streams = {self._fd}
         if _same(self._fd, STANDARD_ERROR):
@@ -93,10 +93,10 @@ class SharedStream:
     def _moved(self) -> bool:
         assert self._path is not None
         try:
-            there = self._path.stat()
+            status = self._path.stat()
         except OSError:
             return True
-        return not os.path.samestat(there, os.fstat(self._fd))
+        return not os.path.samestat(status, os.fstat(self._fd))
 
 
 class LogFile(SharedStream):
@@ -131,15 +131,16 @@ class LogFile(SharedStream):
 
     def _rotate(self) -> None:
         assert self._path is not None
-        old = re.compile(re.escape(self._path.name) + r"\.([0-9]+)")
-        found = [match for name in os.listdir(self._path.parent) if (match := old.fullmatch(name))]
+        pattern = re.compile(re.escape(self._path.name) + r"\.([0-9]+)")
+        matches = map(pattern.fullmatch, os.listdir(self._path.parent))
+        numbers = [int(match[1]) for match in matches if match]
         try:
-            for number in sorted((int(match[1]) for match in found), reverse=True):
-                here = self._path.with_name(f"{self._path.name}.{number}")
+            for number in sorted(numbers, reverse=True):
+                rotated = self._path.with_name(f"{self._path.name}.{number}")
                 if self._kept is not None and number >= self._kept:
-                    here.unlink()
+                    rotated.unlink()
                 else:
-                    here.rename(self._path.with_name(f"{self._path.name}.{number + 1}"))
+                    rotated.rename(self._path.with_name(f"{self._path.name}.{number + 1}"))
             self._path.rename(self._path.with_name(f"{self._path.name}.1"))
         except OSError:
             self._length = None  # the directory is not writable, so let the file grow
@@ -149,9 +150,9 @@ def _open(path: Path, mode: int) -> int:
     return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, mode)
 
 
-def _same(one: int, other: int) -> bool:
+def _same(first_fd: int, second_fd: int) -> bool:
     try:
-        return os.path.samestat(os.fstat(one), os.fstat(other))
+        return os.path.samestat(os.fstat(first_fd), os.fstat(second_fd))
     except OSError:
         return False
 

@@ -33,11 +33,11 @@ class Spool(Generic[T]):
         # The lock is reentrant, because a signal handler may log while the main thread holds it.
         self._changed = threading.Condition()
         self._waiting: list[T] = []
-        self._lost = 0
+        self._lost = 0  # the items dropped since the last delivery
         self._since = 0.0  # the time at which the current delivery began
         self._delivering = False
         self._thread: threading.Thread | None = None
-        self._deadline: float | None = None
+        self._deadline: float | None = None  # set by `finish`
 
     def start(self) -> None:
         """Start the thread; call this after the last fork, which threads do not survive."""
@@ -97,5 +97,6 @@ class Spool(Generic[T]):
                 if self._lost:
                     items.append(self._gap(self._lost, time.monotonic() - self._since))
                     self._lost = 0
-                self._delivering, self._since = True, time.monotonic()
+                self._delivering = True
+                self._since = time.monotonic()
             self._deliver(items)

@@ -28,7 +28,8 @@ class SystemdLink:
         address, microseconds, pid = (environ.pop(name, "") for name in VARIABLES)
         self._address = f"\0{address[1:]}" if address.startswith("@") else address
         watched = microseconds.isdecimal() and pid in ("", str(os.getpid()))
-        self.watchdog = (int(microseconds) / 1e6 or None) if watched else None
+        seconds = int(microseconds) / 1e6 if watched else 0.0
+        self.watchdog = seconds if seconds else None
 
     @property
     def enabled(self) -> bool:
@@ -57,5 +58,5 @@ def is_journal(fd: int, environ: Mapping[str, str]) -> bool:
     """Return whether a descriptor is connected to journald."""
     if "JOURNAL_STREAM" not in environ:
         return False
-    found = os.fstat(fd)
-    return environ["JOURNAL_STREAM"] == f"{found.st_dev}:{found.st_ino}"
+    status = os.fstat(fd)
+    return environ["JOURNAL_STREAM"] == f"{status.st_dev}:{status.st_ino}"
