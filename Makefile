@@ -16,13 +16,14 @@ HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.upgrades
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
 COUNT ?= 10000
+SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8,seeds-from-$(million)000000)
 RUNS ?= 4
 FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
-.PHONY: test-import test-kernel test-managers test-watchdog slow-suite lan-suite
+.PHONY: test-import test-kernel test-managers test-watchdog slow-suite lan-suite $(SEED_RANGES)
 .PHONY: schedules fuzz quiet models lint types format bench failover partial-failures clean
 
 help:            ## list the targets
@@ -88,16 +89,16 @@ test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machi
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.drivers $(KERNEL_WRAPPER)
 
-schedules: $(STAMP)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties; half as many each with services, silent primaries and hung disks; a third with outdated nodes
-	$(BIN)/python -m flip.simulation.schedules --count $(COUNT)
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 1000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 2000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 3000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 10)) --first 4000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 2)) --first 5000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 2)) --first 6000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 2)) --first 7000000
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / 3)) --first 8000000
+schedules: $(SEED_RANGES)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts and penalties; half as many each with services, silent primaries and hung disks; a third with outdated nodes
+
+# One target per range of seeds, so that `make --jobs` can use the CPUs that a short range leaves.
+$(SEED_RANGES): seeds-from-%: $(STAMP)
+	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / $(DIVISOR))) --first $*
+
+seeds-from-0: DIVISOR = 1
+seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000: DIVISOR = 10
+seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
+seeds-from-8000000: DIVISOR = 3
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
 	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)
