@@ -24,6 +24,17 @@ from tests.reconfiguration.case import with_data
 from tests.samples import sampled
 
 KEPT = ("d0", "d1", "d2", "d3", "d4")  # without n2's d5
+SLOW_CHECK = {"name": "a", "run": "a"}
+# A fault of both peers, the settings of the system, and whether the peers then serve.
+HANDICAPS = (
+    ("drain", {}, True),
+    ("fail-check", {"check": [SLOW_CHECK | {"penalty": 5}]}, True),
+    ("fail-check", {"check": [SLOW_CHECK], "all_unfit": "stay"}, True),
+    ("fail-check", {"check": [SLOW_CHECK], "all_unfit": "divide"}, True),
+    ("fail-check", {"check": [SLOW_CHECK], "all_unfit": "release"}, False),
+)
+HANDICAP_CASES = list(product(("shard", "replicate"), HANDICAPS))
+HANDOVER_CASES = list(product((1, 30), (False, True), (False, True)))
 
 
 class LaggingNodeTests(LaggingCase):
@@ -343,18 +354,11 @@ class LaggingNodeTests(LaggingCase):
         self.commit(with_data(self.file, *sorted(data)), ROLLOUT + 1)
         self.assertEqual(set().union(*holdings(self.world).values()), data)
 
-    def test_peers_serve_new_data_points_exactly_if_they_would_without_it(self):
+    @sampled(HANDICAP_CASES, small=[HANDICAP_CASES[n] for n in (0, 2, 4, 5, 6)])
+    def test_peers_serve_new_data_points_exactly_if_they_would_without_it(self, cases):
         """It is the only candidate, so they hand everything over once it has caught up."""
-        check = {"name": "a", "run": "a"}
-        handicaps = [
-            ("drain", {}, True),
-            ("fail-check", {"check": [check | {"penalty": 5}]}, True),
-            ("fail-check", {"check": [check], "all_unfit": "stay"}, True),
-            ("fail-check", {"check": [check], "all_unfit": "divide"}, True),
-            ("fail-check", {"check": [check], "all_unfit": "release"}, False),
-        ]
         old, new = {*KEPT, "d5"}, {"d6", "d7"}
-        for type, (fault, settings, serve) in product(("shard", "replicate"), handicaps):
+        for type, (fault, settings, serve) in cases:
             case = type, fault, settings
             self.found(type=type, delay=10000, **settings)  # see the previous test
             self.fault(f"{fault} n0,n1", 25)
@@ -378,10 +382,11 @@ class LaggingNodeTests(LaggingCase):
             self.world["n0"].reboot()
             self.world.await_served("n1", lost, 10)
 
-    def test_unhealthy_holder_hands_over_to_the_stand_in(self):
+    @sampled(HANDOVER_CASES, small=[(1, True, False), (30, False, True)])
+    def test_unhealthy_holder_hands_over_to_the_stand_in(self, cases):
         """It fails before or after the time for a rollout ends."""
-        for wait, drained, exclusive in product((1, 30), (False, True), (False, True)):
-            self.found(check=[{"name": "a", "run": "a"}], delay=10000, exclusive=exclusive)
+        for wait, drained, exclusive in cases:
+            self.found(check=[SLOW_CHECK], delay=10000, exclusive=exclusive)
             if drained:
                 self.fault("drain n1", 15)
             self.outdate("n2")

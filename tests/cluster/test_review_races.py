@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 
 from tests.cluster.case import larger
 from tests.cluster.command_line_case import CommandLineCase
+from tests.samples import sampled
 
 
 class RemovalTests(CommandLineCase):
@@ -31,8 +32,9 @@ class RemovalTests(CommandLineCase):
         self.world.run_until(lambda: bool(results), 60)
         return results
 
-    def test_member_may_leave_during_any_step(self):
-        for step in count():
+    @sampled(1, small=5)
+    def test_member_may_leave_during_any_step(self, stride):
+        for step in count(0, stride):
             if (results := self.remove_twice(step)) is None:
                 break
             assert_that(type(results[0]), equal_to(dict), f"step {step}: {results[0]}")

@@ -16,6 +16,9 @@ from tests.samples import sampled
 LOSSES = ("leave n0", "kill n0", "fail-check n0", "cut n0")
 DISTURBANCES = (None, "restart n1", "upgrade n1", "drain n1")  # of the stand-in
 CASES = list(product(LOSSES, DISTURBANCES, (False, True)))
+ENDS = ("kill", {}), ("reboot", {}), ("reboot", {"failback": "manual"})
+RESTART_CASES = list(product(("n0", "n1"), (0.5, 2 * ROLLOUT), ENDS))
+EARLIER_FAULTS = (None, "kill n3", "fail-check n3", "drain n3", "fail-check n0,n1,n2,n3,n4")
 
 
 class StandInCase(CommandLineCase):
@@ -57,9 +60,9 @@ class LossTests(StandInCase):
             bound = DETECTION + 4 * exclusive
             assert_that(took, less_than(bound), str((loss, disturbance, exclusive)))
 
-    def test_holder_that_restarts_before_it_is_detected_leaves_no_gap(self):
-        ends = ("kill", {}), ("reboot", {}), ("reboot", {"failback": "manual"})
-        for id, after, (end, settings) in product(("n0", "n1"), (0.5, 2 * ROLLOUT), ends):
+    @sampled(RESTART_CASES, small=[RESTART_CASES[n] for n in (0, 2, 5, 7, 9)])
+    def test_holder_that_restarts_before_it_is_detected_leaves_no_gap(self, cases):
+        for id, after, (end, settings) in cases:
             self.found(**settings)
             self.file["servers"]["n1" if id == "n0" else "n0"]["weight"] = 10  # the stand-in
             self.leave_behind("n2", after)
@@ -133,9 +136,10 @@ class LossTests(StandInCase):
 
 
 class RolloutTests(StandInCase):
-    def test_only_the_loss_of_a_holder_ends_the_time_for_a_rollout(self):
+    @sampled(EARLIER_FAULTS, small=[EARLIER_FAULTS[n] for n in (1, 3, 4)])
+    def test_only_the_loss_of_a_holder_ends_the_time_for_a_rollout(self, faults):
         """A new data point would otherwise start on a stand-in, and move again."""
-        for earlier in (None, "kill n3", "fail-check n3", "drain n3", "fail-check n0,n1,n2,n3,n4"):
+        for earlier in faults:
             self.found(5, all_unfit="divide", delay=10000)  # makes the invariant Served patient
             self.world.run(15)
             self.file["servers"]["n0"]["weight"] = 2

@@ -77,7 +77,10 @@ class StartTests(CommandLineCase):
             self.world.schedule(tick / 2, lambda: services.end_run(services[UNIT], "success"))
         self.assertEqual(self.on("n0", "move ip n1"), NOT_SERVED)
         self.assertEqual(self.codes("n0"), ["start-unconfirmed"])
-        self.world.run_until(lambda: not self.codes("n0"), 300)
+        deadline = self.world.now + 300
+        while self.codes("n0"):  # a status after every step of the simulation would take too long
+            self.assertLess(self.world.now, deadline)
+            self.world.run(min(1, deadline - self.world.now))
         self.assertEqual([run[1] for run in self.world["n1"].runs].count("alive"), 1)
 
     def test_wait_allows_for_the_timeout_of_the_check(self):

@@ -2,6 +2,7 @@
 
 import sys
 from dataclasses import replace
+from itertools import product
 from unittest import mock
 
 from hamcrest import all_of, assert_that, contains_string, equal_to, has_length
@@ -9,8 +10,10 @@ from hamcrest import all_of, assert_that, contains_string, equal_to, has_length
 from flip.simulation.health import SimulatedProber
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
+from tests.samples import sampled
 
 DATA = ["d0", "d1", "d2", "d3"]
+INTERRUPTIONS = list(product((False, True), ("hold_down", "reconciler", "health", "state_hooks")))
 ADVICE = all_of(contains_string("unexpected error"), contains_string("'flip restart'"))
 
 
@@ -101,16 +104,16 @@ class BrokenInstallationTests(ReconfigurationCase):
             self.world.run(30)
             assert_that(self.flushLoggedErrors(), has_length(1))
 
-    def test_interrupted_switch_is_undone_and_not_repeated(self):
-        for exclusive in (False, True):
-            for part in ("hold_down", "reconciler", "health", "state_hooks"):
-                self.running(with_system(larger(3, 3), exclusive=exclusive))
-                attempts = self.interrupt(getattr(self.node("n1").parts, part))
-                self.assert_unusable(with_data(self.file, *DATA))
-                assert_that(attempts, has_length(1))
-                self.apply(self.file)
-                self.world.run_until(lambda: not self.alarms("n1"), 30)
-                assert_that(self.served(), equal_to(DATA[:3]))
+    @sampled(INTERRUPTIONS, small=[(False, "health"), (True, "reconciler")])
+    def test_interrupted_switch_is_undone_and_not_repeated(self, cases):
+        for exclusive, part in cases:
+            self.running(with_system(larger(3, 3), exclusive=exclusive))
+            attempts = self.interrupt(getattr(self.node("n1").parts, part))
+            self.assert_unusable(with_data(self.file, *DATA))
+            assert_that(attempts, has_length(1))
+            self.apply(self.file)
+            self.world.run_until(lambda: not self.alarms("n1"), 30)
+            assert_that(self.served(), equal_to(DATA[:3]))
 
     def interrupt(self, part):
         """Let a part fail to switch to the fourth data point; return the list of attempts."""

@@ -21,14 +21,18 @@ SLOW = (
     "tests.models",
     "tests.simulation",
     # Tools and sizes, rather than rules of the daemon.
+    "tests.cli.test_imports",
     "tests.cli.test_init.KernelTests",
     "tests.cli.test_main.ProcessTests.test_simulated_alarms_stay_off_stderr",
     "tests.cli.test_setup.CacheTests",
     "tests.cli.test_simulate",
-    "tests.cluster.test_overload",
     "tests.cluster.test_failover.LargerTests",
+    "tests.cluster.test_large_changes",
+    "tests.cluster.test_overload",
     "tests.config.test_growth",
     "tests.hooks.test_examples",
+    "tests.importer.test_growth",
+    "tests.process.test_heap",
     "tests.process.test_log_noise",
     "tests.test_conventions.ImportTests",
     "tests.test_documents",
@@ -37,6 +41,33 @@ SLOW = (
     "tests.test_troubleshooting.TroubleshootingTests.test_quoted_messages_exist_in_the_source",
     "tests.test_version.BuildTests",
     "tests.web.test_prometheus.PrometheusTests.test_alert_rules_pass_their_promtool_tests",
+    # What commands, alarms and the dashboard report about whole clusters.
+    "tests.cluster.test_conflict_wait.CommandTests",
+    "tests.cluster.test_drain_wait",
+    "tests.cluster.test_handover_progress",
+    "tests.cluster.test_messages",
+    "tests.cluster.test_move",
+    "tests.cluster.test_move_failback",
+    "tests.cluster.test_peer_probes",
+    "tests.cluster.test_reply_routes",
+    "tests.cluster.test_starts",
+    "tests.cluster.test_unit_restarts",
+    "tests.cluster.test_verdict",
+    "tests.laws.test_preview",
+    "tests.monitoring.test_status_types",
+    "tests.reconfiguration.test_broken_installation",
+    "tests.reconfiguration.test_config_commands.EffectTests",
+    "tests.reconfiguration.test_edits.UndoneTests",
+    "tests.reconfiguration.test_prediction",
+    "tests.web.test_history",
+    # Compatibility with released Python names and with keepalived's scripts.
+    "tests.adapters.test_node",
+    "tests.cluster.test_notify_scripts",
+    "tests.test_moved",
+    "tests.test_released",
+    # Further variants of quick tests.
+    "tests.cluster.test_check_delays.DetectedLinkDelayTests",
+    "tests.cluster.test_check_delays.PenalizedLinkDelayTests",
 )
 # Exception: a failover of real processes.
 REAL_FAILOVERS = (
@@ -44,6 +75,11 @@ REAL_FAILOVERS = (
 )
 # Exceptions: the only tests that fail without certain safety rules.
 RULE_TESTS = (
+    "tests.cluster.test_large_changes.LargeChangeTests.test_claims_stay_known_during_a_rename",
+    (
+        "tests.reconfiguration.test_broken_installation.BrokenInstallationTests"
+        ".test_interrupted_switch_is_undone_and_not_repeated"
+    ),
     "tests.end_to_end.test_restart.RestartTests.test_restart_needs_a_working_fallback",
     (
         "tests.simulation.test_address_invariants.ExclusiveTests"
