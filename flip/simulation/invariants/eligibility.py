@@ -316,12 +316,10 @@ class HealthyOwnerKept(Invariant):
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self._failures_after_handover: dict[tuple[str, Point], int] = {}
-        self._handed_over: set[tuple[str, Point]] = (
-            set()
-        )  # (next owner, point) of each pending handover
-        self._succeeded: set[tuple[str, Point]] = (
-            set()
-        )  # (node, point) whose last `alive` succeeded
+        # The (next owner, point) of each pending handover.
+        self._handed_over: set[tuple[str, Point]] = set()
+        # The (node, point) whose last `alive` succeeded.
+        self._succeeded: set[tuple[str, Point]] = set()
 
     def fault(self, text: str, began: bool) -> None:
         """Reset the failure counts, because the fault may affect the outcome."""

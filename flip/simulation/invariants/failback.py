@@ -47,9 +47,8 @@ class FailbackRespected(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._failback_systems: set[str] = (
-            set()
-        )  # the systems that have a `failback` on any machine
+        # The systems that have a `failback` on any machine.
+        self._failback_systems: set[str] = set()
         self._penalizing: set[str] = set()  # those of them that have penalties
         self._apply_config()
         self._started: dict[str, float] = {}  # when each node last started without its resources
