@@ -1,4 +1,9 @@
-"""The ``flip`` command line. Each command module provides `add` and `run`."""
+"""The ``flip`` command line. Each command module provides `add` and `run`.
+
+`add(subparsers)` declares the module's commands, and `run(args)` returns the exit status. To start
+quickly, only the module of the requested command is imported, and commands import heavy modules
+inside the functions that need them.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +103,8 @@ def _drop_output() -> None:
 
 def _run(argv: Sequence[str] | None) -> int:
     words = sys.argv[1:] if argv is None else argv
-    parser = command_line(words[0] if words and words[0] in COMMANDS else None)
+    command = words[0] if words and words[0] in COMMANDS else None
+    parser = command_line(command)
     args = argparse.Namespace(command=None)
     try:
         parser.parse_args(words, args)
@@ -158,7 +164,8 @@ def command_line(command: str | None = None) -> argparse.ArgumentParser:
     subparsers = parser.add_subparsers(
         prog="flip", metavar="COMMAND", dest="command", help=argparse.SUPPRESS
     )
-    for module in dict.fromkeys(COMMANDS.values()) if command is None else [COMMANDS[command]]:
+    commands = list(COMMANDS) if command is None else [command]
+    for module in dict.fromkeys(COMMANDS[name] for name in commands):
         importlib.import_module(f"flip.cli.{module}").add(subparsers)
     if command is None:
         purpose = wrapped("flip is high-availability failover for virtual IPs and other resources.")

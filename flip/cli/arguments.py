@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
-UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}
+UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}  # in seconds
 
 
 def add_config(parser: argparse.ArgumentParser, required: bool = True) -> None:
@@ -70,8 +70,8 @@ def control_socket(args: argparse.Namespace) -> Path:
         return socket
     if args.config is None:
         return find(args.id or os.environ.get("FLIP_ID"))
-    if found := _socket_in_file(args):
-        return found
+    if located := _socket_in_file(args):
+        return located
     loaded = load_config(args)
     return socket_of(loaded.id, args.config, loaded.control) or loaded.control
 
@@ -82,7 +82,7 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
     A node can run although its file is outdated, or has a key file that this user cannot read.
     """
     from flip.config.parsing.document import UnparsableDocument, read
-    from flip.config.unvalidated import locate, servers_of
+    from flip.config.unvalidated import locate
 
     if not os.path.isfile(args.config):  # a pipe can be read only once
         return None
@@ -93,20 +93,39 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
     if not isinstance(document.value, dict):
         return None
     located = locate(args.config, document, args.id)
-    named = args.id or os.environ.get("FLIP_ID")
-    if named and located is not None:
-        other = locate(args.config, document, f"{named}-other")
-        if other is not None and other[1].control == located[1].control:  # the same for every ID
-            refuse_other_node(named, located[1].control)
-    if not (named or "id" in document.value):
-        # The only server of a valid file that runs here overrides the one that matches this host.
-        running = [*files_here().keys() & servers_of(document.value).keys()]
-        if len(running) == 1 and ((located and located[0] in running) or _is_valid(args.config)):
-            args.id = running[0]
+    requested_id = args.id or os.environ.get("FLIP_ID")
+    if requested_id and located is not None:
+        _, paths = located
+        # If a made-up ID gets the same socket, the path does not tell which node listens there.
+        made_up = locate(args.config, document, f"{requested_id}-other")
+        if made_up is not None and made_up[1].control == paths.control:
+            refuse_other_node(requested_id, paths.control)
+    if not requested_id and "id" not in document.value:
+        matching_id = None if located is None else located[0]
+        running_id = _only_running_server(args.config, document.value, matching_id)
+        if running_id is not None:
+            args.id = running_id
             located = locate(args.config, document, args.id)
     if args.command == "reload" or located is None:
         return None
-    return socket_of(located[0], args.config, located[1].control)
+    id, paths = located
+    return socket_of(id, args.config, paths.control)
+
+
+def _only_running_server(
+    path: str, settings: dict[str, Any], matching_id: str | None
+) -> str | None:
+    """Return the ID of the file's server that runs on this host, if exactly one does.
+
+    :param matching_id: the server with this host's name or address. A different server is returned
+        only if the file is valid.
+    """
+    from flip.config.unvalidated import servers_of
+
+    running = [*files_here().keys() & servers_of(settings).keys()]
+    if len(running) == 1 and (matching_id in running or _is_valid(path)):
+        return running[0]
+    return None
 
 
 def _is_valid(path: str) -> bool:

@@ -1,4 +1,9 @@
-"""The committed placement for `flip plan` and `flip simulate`, from a local state directory."""
+"""The committed placement for `flip plan` and `flip simulate`, from a local state directory.
+
+A *revision* is a configuration that the cluster has committed. It may record default owners that
+differ from those that follow from a file alone. A node's *base* is its file as it last accepted it,
+so the difference between file and base is what the operator has edited since.
+"""
 
 from __future__ import annotations
 
@@ -42,19 +47,23 @@ class PlacedCluster(NamedTuple):
 
 def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     """Combine a file with the revision of a node on this host that is in the same cluster."""
-    for id, state, own in _local_nodes(path, file):
+    for id, state, is_node_file in _local_nodes(path, file):
         revision = decode(state.document)
         servers = layout(revision.file).servers
-        if not any(
-            name in servers and servers[name].ip == one.ip for name, one in config.servers.items()
-        ):
+        is_same_cluster = any(
+            name in servers and servers[name].ip == server.ip
+            for name, server in config.servers.items()
+        )
+        if not is_same_cluster:
             continue
-        wanted, how = _wanted(shared(file), state, revision, own=own)
+        wanted, explanation = _wanted(shared(file), state, revision, is_node_file=is_node_file)
         with suppress(ConfigError):  # the edits are invalid for the committed configuration
             assemble(path, wanted, id=next(iter(wanted["servers"])), needs_socket=False)
             if wanted is not revision.file:
                 revision = with_file(revision, encode(revision), wanted)
-            return _cluster(path, file, revision, f"revision {state.number} from node {id}{how}")
+            return _cluster(
+                path, file, revision, f"revision {state.number} from node {id}{explanation}"
+            )
     return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
 
 
@@ -101,15 +110,19 @@ def local_configs(path: str, file: Values) -> Iterator[Config]:
 
 
 def _wanted(
-    file: Values, state: AcceptorState, revision: Revision, *, own: bool
+    file: Values, state: AcceptorState, revision: Revision, *, is_node_file: bool
 ) -> tuple[Values, str]:
-    """Return the settings to use for `file`, and a phrase that explains the choice."""
+    """Return the settings to use for `file`, and a phrase that explains the choice.
+
+    :param is_node_file: whether `file` is the one that the running node uses.
+    """
     base = base_of(state)
     if equivalent(file, revision.file):
         return revision.file, ""
-    if (base is None and own) or (base is not None and equivalent(file, base)):
+    is_unedited = is_node_file if base is None else equivalent(file, base)
+    if is_unedited:
         return revision.file, ", not the file, which differs"
-    if own and base is not None and "cluster" in base:
+    if is_node_file and base is not None and "cluster" in base:
         merged = merge(base, file, revision.file)
         if not merged.conflicts:
             return merged.file, ", with the file's edits as 'flip reload' would commit them"
@@ -117,6 +130,7 @@ def _wanted(
 
 
 def _cluster(path: str, file: Values, revision: Revision, source: str) -> PlacedCluster:
+    """Build the cluster from a revision, with the witness of `file`."""
     settings = revision.cluster_settings()
     # A witness is node-local, but decides the quorum.
     settings |= {name: value for name, value in local(file).items() if name == "witness"}
@@ -128,18 +142,23 @@ def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, 
     """Yield the ID and state of each local node with a revision, and whether it uses `path`."""
     running = files_here()
     candidates = [(id, path, Document(dict(file), (), OWNERS_ONLY)) for id in file["servers"]]
-    for id, theirs in running.items():
+    for id, node_file in running.items():
         with suppress(ConfigError):
-            candidates.append((id, theirs, read_document(theirs)))
-    # A running node has the latest revision.
-    for id, theirs, document in sorted(candidates, key=lambda one: one[0] not in running):
-        located = locate(theirs, document, id, needs_socket=False)
-        if located is None or not os.path.lexists(located[1].state_dir / AGREEMENT):
+            candidates.append((id, node_file, read_document(node_file)))
+    # Running nodes come first, because they have the latest revision.
+    candidates.sort(key=lambda candidate: candidate[0] not in running)
+    for id, node_file, document in candidates:
+        located = locate(node_file, document, id, needs_socket=False)
+        if located is None:
+            continue
+        _, paths = located
+        if not os.path.lexists(paths.state_dir / AGREEMENT):
             continue
         try:
-            state = stored(theirs, located[1].state_dir, str)
+            state = stored(node_file, paths.state_dir, str)
         except ConfigError as error:
             print(f"warning: {error.problems[0].message}", file=sys.stderr)
             continue
         if state.number:
-            yield id, state, id in running and Path(running[id]).resolve() == Path(path).resolve()
+            uses_path = id in running and Path(running[id]).resolve() == Path(path).resolve()
+            yield id, state, uses_path

@@ -1,4 +1,8 @@
-"""Discovery of the nodes on this host, for commands that do not specify one."""
+"""Discovery of the nodes on this host, for commands that do not specify one.
+
+A control socket is *answering* if it accepts a connection, and *silent* if it has no listener or
+this user may not open it.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,10 @@ UNNAMED = 2  # exit status of a usage error
 HIDDEN = -1  # the owner of a path that this user may not examine
 
 
+# The ID and the configuration file of a running node; the ID is empty if it is unknown.
+_Identity = tuple[str, str]
+
+
 def find(id: str | None) -> Path:
     """Return the control socket of the only local node, or of the local node with this ID.
 
@@ -35,30 +43,51 @@ def find(id: str | None) -> Path:
     if len(answering) == 1 and not id:
         return answering[0]
     nodes = {control: _identify(control) for control in answering}
-    named = [control for control, (name, _) in nodes.items() if name == id]
-    if id and len(named) == 1:
-        return named[0]
-    candidates = [control for control in silent if not id or control.stem == id]
-    if len(candidates) == 1 and not named and (id or not answering):
-        return candidates[0]  # the caller's request fails with a specific error
-    if not answering and not silent and _all_readable(places) and _is_configured():
+    control = _select(id, nodes, silent)
+    if control is not None:
+        return control
+    if nodes:
+        _print_choices(id, nodes)
+    elif not silent and _all_readable(places) and _is_configured():
         print(f"flip is not running on this host. {SEE_SERVICE}", file=sys.stderr)
-        raise SystemExit(UNNAMED)
-    if not answering:
+    else:
         print(f"{_no_node_message(silent, user)} Select a node with {OPTIONS}.", file=sys.stderr)
-        raise SystemExit(UNNAMED)
-    absent = id and not named
-    for control, (name, _) in nodes.items():
-        if absent and not name and client.request(control, "status").get("id") == id:
-            return control  # it was only slow
-    problem = f"{id} is not running" if absent else "Several nodes are running"
-    print(f"{problem} on this host. Select a node with one of:", file=sys.stderr)
-    ids = [name for name, _ in nodes.values()]
-    for control, (name, file) in nodes.items():
-        unique = name and ids.count(name) == 1
-        option = f"--id {shlex.quote(name)}" if unique else f"--socket {shlex.quote(str(control))}"
-        print(f"  {option}    ({file})", file=sys.stderr)
     raise SystemExit(UNNAMED)
+
+
+def _select(id: str | None, nodes: dict[Path, _Identity], silent: Sequence[Path]) -> Path | None:
+    """Return the one socket that can be meant, or None.
+
+    That may be a silent socket, so that the caller's request fails with a specific error.
+
+    :param nodes: the node behind each answering socket.
+    """
+    if not id:
+        return silent[0] if len(silent) == 1 and not nodes else None
+    matching = [control for control, (node_id, _) in nodes.items() if node_id == id]
+    if matching:
+        return matching[0] if len(matching) == 1 else None
+    matching = [control for control in silent if control.stem == id]
+    if len(matching) == 1:
+        return matching[0]
+    for control, (node_id, _) in nodes.items():
+        # A node that did not identify itself in time may only be slow, so wait longer for it.
+        if not node_id and client.request(control, "status").get("id") == id:
+            return control
+    return None
+
+
+def _print_choices(id: str | None, nodes: dict[Path, _Identity]) -> None:
+    """Print the option that selects each of the running nodes."""
+    ids = [node_id for node_id, _ in nodes.values()]
+    problem = f"{id} is not running" if id and id not in ids else "Several nodes are running"
+    print(f"{problem} on this host. Select a node with one of:", file=sys.stderr)
+    for control, (node_id, node_file) in nodes.items():
+        if node_id and ids.count(node_id) == 1:
+            option = f"--id {shlex.quote(node_id)}"
+        else:
+            option = f"--socket {shlex.quote(str(control))}"
+        print(f"  {option}    ({node_file})", file=sys.stderr)
 
 
 def explained(error: FlipError) -> str:
@@ -103,8 +132,8 @@ def socket_of(id: str, file: str, expected: Path) -> Path | None:
         if expected.is_socket():
             return expected
     for control in answering_sockets():
-        name, its_file = _identify(control)
-        if name == id and os.path.realpath(its_file) == os.path.realpath(file):
+        node_id, node_file = _identify(control)
+        if node_id == id and os.path.realpath(node_file) == os.path.realpath(file):
             return control
     return None
 
@@ -125,14 +154,20 @@ def belongs_to_other_user(file: str, id: str | None) -> bool:
         document = read(file)
     except UnparsableDocument:
         return False
-    own = locate(file, document, id, os.environ)
-    service = own and locate(file, document, own[0], {}, user=0)  # it has the paths of root
-    if own is None or service is None or own[1].control == service[1].control:
+    as_user = locate(file, document, id, os.environ)
+    if as_user is None:
         return False
-    owners = {_owner(own[1].state_dir), _owner(service[1].state_dir)} - {None}
-    if user in (*owners, _owner(service[1].state_dir.parent)):
+    node_id, user_paths = as_user
+    as_service = locate(file, document, node_id, {}, user=0)  # the service has the paths of root
+    if as_service is None:
         return False
-    return bool(owners) or _owner(Path(file)) != user
+    _, service_paths = as_service
+    if user_paths.control == service_paths.control:
+        return False
+    state_owners = {_owner(user_paths.state_dir), _owner(service_paths.state_dir)} - {None}
+    if user in (*state_owners, _owner(service_paths.state_dir.parent)):
+        return False
+    return bool(state_owners) or _owner(Path(file)) != user
 
 
 def _owner(path: Path) -> int | None:
@@ -170,7 +205,7 @@ def answering_sockets() -> Iterable[Path]:
     return discover(directories(os.environ, user), user).answering
 
 
-def _identify(control: Path) -> tuple[str, str]:
+def _identify(control: Path) -> _Identity:
     """Return the ID and configuration path of a running node."""
     try:
         answer = client.request(control, "status", timeout=STATUS_TIMEOUT)

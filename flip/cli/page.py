@@ -14,7 +14,11 @@ from flip.escaping import escape_line, escape_text
 
 NARROWEST = 8  # minimum width of a truncated table column
 GAP = "  "
-HOME, CLEAR_LINE, CLEAR_REST = "\x1b[H", "\x1b[K", "\x1b[J"  # ANSI escape sequences
+# ANSI escape sequences.
+HOME = "\x1b[H"
+CLEAR_LINE = "\x1b[K"
+CLEAR_REST = "\x1b[J"
+
 # The ANSI codes of styles.
 EFFECTS = {"bold": 1, "dim": 2, "italic": 3, "underline": 4, "reverse": 7}
 COLOURS = {"red": 31, "green": 32, "yellow": 33, "blue": 34, "magenta": 35, "cyan": 36}
@@ -45,16 +49,16 @@ class Page:
         self._styled = terminal and os.environ.get("TERM", "dumb") != "dumb"
         self._codes = _style_codes()
         self.width = shutil.get_terminal_size().columns
-        self._room: int | None = None  # lines left on the screen while redrawing
+        self._lines_left: int | None = None  # lines left on the screen while redrawing
 
     def begin(self) -> None:
         """Start redrawing the screen from the top; do nothing unless output is a terminal."""
         if self._file is None or not self._styled:
             return
         self.width, height = shutil.get_terminal_size()
-        if self._room is None:
+        if self._lines_left is None:
             self._file.write("\n" * height)  # scroll earlier output out of the way
-        self._room = height - 1  # keep the last line for the cursor
+        self._lines_left = height - 1  # keep the last line for the cursor
         self._file.write(HOME)
 
     def end(self) -> None:
@@ -65,10 +69,10 @@ class Page:
 
     def line(self, *cells: Cell | str) -> None:
         """Print the cells on one line."""
-        if self._room is not None and self._file is not None:
-            if self._room <= 0:
+        if self._lines_left is not None and self._file is not None:
+            if self._lines_left <= 0:
                 return
-            self._room -= 1
+            self._lines_left -= 1
             self._file.write(CLEAR_LINE)
         parts = [_printable(cell) for cell in cells]
         if self._styled:
@@ -81,24 +85,25 @@ class Page:
 
     def paragraph(self, lead: Cell, text: str) -> None:
         """Print `lead` followed by `text`, wrapped with a hanging indent."""
-        indent = " " * min(len(_printable(lead).text) + 1, self.width // 2)
-        text = f"{_printable(lead).text} {_printable(text).text}"
+        lead_text = _printable(lead).text
+        indent = " " * min(len(lead_text) + 1, self.width // 2)
+        text = f"{lead_text} {_printable(text).text}"
         first, *others = textwrap.wrap(
             text, max(self.width, 40), subsequent_indent=indent, break_on_hyphens=False
         )
-        end = len(_printable(lead).text)
+        end = len(lead_text)
         self.line(Cell(first[:end], lead.style), first[end:])
         for other in others:
             self.line(other)
 
     def fits(self, rows: Sequence[Row]) -> bool:
         """Return whether a table fits the terminal without truncation."""
-        return _total(_widths(rows)) <= self.width
+        return _table_width(_widths(rows)) <= self.width
 
     def table(self, rows: Sequence[Row], *, header: bool = True) -> None:
         """Print aligned columns with an optional header row, truncating the widest to fit."""
         widths = [min(width, self.width) for width in _widths(rows)]
-        while _total(widths) > self.width and max(widths) > NARROWEST:
+        while _table_width(widths) > self.width and max(widths) > NARROWEST:
             widths[widths.index(max(widths))] -= 1
         for number, row in enumerate(rows):
             cells: list[Cell] = []
@@ -118,8 +123,8 @@ def _style_codes() -> dict[str, int]:
     return EFFECTS if os.environ.get("NO_COLOR") else EFFECTS | COLOURS
 
 
-def _with_style(cell: Cell, known: Mapping[str, int]) -> str:
-    codes = ";".join(str(known[word]) for word in cell.style.split() if word in known)
+def _with_style(cell: Cell, style_codes: Mapping[str, int]) -> str:
+    codes = ";".join(str(style_codes[word]) for word in cell.style.split() if word in style_codes)
     return f"\x1b[{codes}m{cell.text}\x1b[0m" if codes and cell.text else cell.text
 
 
@@ -129,7 +134,7 @@ def _widths(rows: Sequence[Row]) -> list[int]:
     ]
 
 
-def _total(widths: Sequence[int]) -> int:
+def _table_width(widths: Sequence[int]) -> int:
     return sum(widths) + len(GAP) * (len(widths) - 1)
 
 

@@ -1,4 +1,8 @@
-"""Waiting for a handover that a command has begun."""
+"""Waiting for a handover that a command has begun.
+
+`flip move` and `flip drain --wait` poll the node with `follow`. The wait ends when the resources
+are served, when the handover fails, or when its state has been unknown for `PATIENCE` seconds.
+"""
 
 from __future__ import annotations
 
@@ -25,44 +29,51 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
 
     :param ask: requests the progress, given the seconds since the wait began.
     """
-    began = known = printed = time.monotonic()
-    last = None
+    began = time.monotonic()
+    last_known_at = began
+    printed_at = began
+    printed_text = None
     stall = _Stall()
     while True:
         try:
             waited = time.monotonic() - began
-            now = stall.check(ask(waited), waited)
-            text = now["text"]
+            progress = stall.check(ask(waited), waited)
+            text = progress["text"]
         except ControlUnavailable as error:
-            now = {"state": "unknown", "text": str(error)}
+            progress = {"state": "unknown", "text": str(error)}
             text = "this node does not respond"
-        if now["state"] != "unknown":
-            known = time.monotonic()
-        if now["state"] == "failed" or time.monotonic() - known > PATIENCE:
-            return now
-        if not quiet and (text != last or time.monotonic() - printed > REMINDER):
-            last = text
-            printed = time.monotonic()
-            print(escape_line(f"{name}: {text} ({printed - began:.1f} s)"), flush=True)
-        if now["state"] == "served":
-            return now
+        if progress["state"] != "unknown":
+            last_known_at = time.monotonic()
+        if progress["state"] == "failed" or time.monotonic() - last_known_at > PATIENCE:
+            return progress
+        if not quiet and (text != printed_text or time.monotonic() - printed_at > REMINDER):
+            printed_text = text
+            printed_at = time.monotonic()
+            print(escape_line(f"{name}: {text} ({printed_at - began:.1f} s)"), flush=True)
+        if progress["state"] == "served":
+            return progress
         time.sleep(POLL)
 
 
 class _Stall:
-    """Fails a move that comes no closer to its end, whatever the cause."""
+    """A detector of a move that comes no closer to its end, whatever the cause."""
 
     def __init__(self) -> None:
-        self._fewest = math.inf  # steps left; only a new minimum counts, so flapping also ends
-        self._advanced = 0.0
+        self._fewest_steps = (
+            math.inf
+        )  # steps left; only a new minimum counts, so flapping also ends
+        self._advanced_at = 0.0
 
-    def check(self, now: Progress, waited: float) -> Progress:
+    def check(self, progress: Progress, waited: float) -> Progress:
         """Return the progress after `waited` seconds, or a failure instead."""
-        if now["state"] != "moving" or "steps" not in now:
-            return now
-        if now["steps"] < self._fewest:
-            self._fewest = now["steps"]
-            self._advanced = waited
-        if (stalled := waited - self._advanced) > now["allowance"] + PATIENCE:
-            return {"state": "failed", "text": f"{stalled:.0f} s without progress; {now['text']}"}
-        return now
+        if progress["state"] != "moving" or "steps" not in progress:
+            return progress
+        if progress["steps"] < self._fewest_steps:
+            self._fewest_steps = progress["steps"]
+            self._advanced_at = waited
+        if (stalled := waited - self._advanced_at) > progress["allowance"] + PATIENCE:
+            return {
+                "state": "failed",
+                "text": f"{stalled:.0f} s without progress; {progress['text']}",
+            }
+        return progress

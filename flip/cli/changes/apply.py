@@ -1,4 +1,10 @@
-"""``flip apply``, ``diff`` and ``config``: change and show the cluster configuration."""
+"""``flip apply``, ``diff`` and ``config``: change and show the cluster configuration.
+
+Every command that changes the configuration reports through this module. `propose` sends the node a
+dry run, shows it, and then sends the real request. The `outcome` of a response is "not asked" after
+a dry run that would change something, or else a key of `OUTCOMES`. Only "unheard" comes from the
+command itself, when it loses contact with the node.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +22,10 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
 
+# Exit statuses.
 REFUSED = 1
 UNKNOWN = 3
-OVERTAKEN = 4
+OVERTAKEN = 4  # a concurrent change was committed first
 SUMMED_UP = 4  # changes listed per revision in the history
 REQUEST_TIMEOUT = 120.0  # seconds; the node keeps retrying peers that do not respond
 OUTCOMES = {
@@ -83,9 +90,9 @@ def add(subparsers: Any) -> None:
         examples=["flip config > changed.json", "flip config --history"],
     )
     add_node(parser)
-    which = parser.add_mutually_exclusive_group()
-    which.add_argument("--revision", metavar="N", type=int, help="show revision N")
-    which.add_argument(
+    selection = parser.add_mutually_exclusive_group()
+    selection.add_argument("--revision", metavar="N", type=int, help="show revision N")
+    selection.add_argument(
         "--history", action="store_true", help="list recent revisions and their changes"
     )
     parser.set_defaults(run=show)
@@ -98,13 +105,13 @@ def _add_file(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    changed = args.file or args.config
-    if changed is None:
+    path = args.file or args.config
+    if path is None:
         example = f"flip {args.command} changed.json"
         return invalid(args.command, f"specify a configuration file: {example}")
-    file = {name: value for name, value in load_json(changed).items() if name != "key_file"}
+    file = {name: value for name, value in load_json(path).items() if name != "key_file"}
     if args.config is None and args.socket is None and ("id" in file or "control" in file):
-        args.config = changed  # the file identifies the node to contact
+        args.config = path  # the file identifies the node to contact
     return propose(args, file)
 
 
@@ -126,14 +133,9 @@ def propose(
     :param last: whether this is the final attempt; if not, the caller retries after a conflict.
     """
     path = control_socket(args)
-    ask = {"file": file, "force": args.force, "timeout": REQUEST_TIMEOUT}
-    answer = client.request(path, "apply", dry=True, seen=seen, **ask)
-    if not args.json and answer["outcome"] in ("in force", "not asked"):
-        _describe(answer)
-        for reason in answer.get("refusals", ()) if args.force else ():
-            print(f"forced: {escape_line(reason)}")
-    for name in answer.get("ignored", ()):
-        print(f"flip {args.command}: {IGNORED.format(name)}", file=sys.stderr)
+    request = {"file": file, "force": args.force, "timeout": REQUEST_TIMEOUT}
+    answer = client.request(path, "apply", dry=True, seen=seen, **request)
+    _print_preview(args, answer)
     if answer.get("refusals") and not args.force:
         return _refuse(args, answer)
     if not args.dry_run and answer["outcome"] == "not asked":
@@ -141,7 +143,7 @@ def propose(
             print("Nothing was changed.", file=sys.stderr)
             return REFUSED
         try:
-            answer = client.request(path, "apply", seen=answer.get("seen"), **ask)
+            answer = client.request(path, "apply", seen=answer.get("seen"), **request)
         except ControlUnavailable as error:
             print(f"flip {args.command}: {error}", file=sys.stderr)
             answer["outcome"] = "unheard"
@@ -150,6 +152,17 @@ def propose(
             print("Conflict with a concurrent change; retrying. Updated diff:")
         return OVERTAKEN
     return report_outcome(args, answer)
+
+
+def _print_preview(args: argparse.Namespace, answer: dict[str, Any]) -> None:
+    """Print the result of a dry run: the changes, overridden refusals and ignored settings."""
+    if not args.json and answer["outcome"] in ("in force", "not asked"):
+        _describe(answer)
+        if args.force:
+            for reason in answer.get("refusals", ()):
+                print(f"forced: {escape_line(reason)}")
+    for name in answer.get("ignored", ()):
+        print(f"flip {args.command}: {IGNORED.format(name)}", file=sys.stderr)
 
 
 def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
@@ -173,14 +186,14 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
         again = AGAIN if args.command != "revert" else AGAIN_REVERTED
         fields = answer | {"missing": missing, "again": again}
         print(OUTCOMES[answer["outcome"]].format(**fields))
-        _explain(answer)
+        _explain_missing_votes(answer)
     statuses = {
         "unchanged": REFUSED, "unknown": UNKNOWN, "unheard": UNKNOWN, "overtaken": OVERTAKEN
     }  # fmt: skip
     return statuses.get(answer["outcome"], 0)
 
 
-def _explain(answer: dict[str, Any]) -> None:
+def _explain_missing_votes(answer: dict[str, Any]) -> None:
     """Print why each missing node did not vote, and the remedy."""
     errors: dict[str, str] = answer.get("complaints", {})
     silent = []
@@ -199,7 +212,9 @@ def _explain(answer: dict[str, Any]) -> None:
 
 def show(args: argparse.Namespace) -> int:
     if args.history:
-        return _list(client.request(control_socket(args), "revisions", timeout=REQUEST_TIMEOUT))
+        return _print_history(
+            client.request(control_socket(args), "revisions", timeout=REQUEST_TIMEOUT)
+        )
     if args.revision is not None:
         file = earlier(args, args.revision)
     else:
@@ -207,9 +222,10 @@ def show(args: argparse.Namespace) -> int:
         file = answer["file"]
         number = answer["revision"]
         if answer.get("key_file"):  # omit the key, so that the output can go into version control
-            file = {"key_file": answer["key_file"]} | {k: v for k, v in file.items() if k != "key"}
-        own = "no revision yet: each node uses its own file"
-        print(f"# revision {number}" if number else f"# {own}", file=sys.stderr)
+            without_key = {name: value for name, value in file.items() if name != "key"}
+            file = {"key_file": answer["key_file"]} | without_key
+        no_revision = "no revision yet: each node uses its own file"
+        print(f"# revision {number}" if number else f"# {no_revision}", file=sys.stderr)
     for line in json.dumps(file, indent=2, ensure_ascii=False).split("\n"):
         print(printable(line))  # JSON's own escapes, so that the output can be applied again
     if "key" in file:
@@ -226,19 +242,20 @@ def earlier(args: argparse.Namespace, number: int) -> dict[str, Any]:
     return file
 
 
-def _list(revisions: list[dict[str, Any]]) -> int:
+def _print_history(revisions: list[dict[str, Any]]) -> int:
     from flip.log import few
 
-    for one in revisions:
-        recorded = when(one["time"], "%Y-%m-%d %H:%M:%S")
-        changes = escape_line(few(one["changes"], SUMMED_UP))
-        print(f"{one['number']:>4}  {recorded}  {changes or 'no changes'}")
+    for revision in revisions:
+        recorded = when(revision["time"], "%Y-%m-%d %H:%M:%S")
+        changes = escape_line(few(revision["changes"], SUMMED_UP))
+        print(f"{revision['number']:>4}  {recorded}  {changes or 'no changes'}")
     if not revisions:
         print("No revision yet: each node uses its own file.", file=sys.stderr)
     return 0
 
 
 def _describe(answer: dict[str, Any]) -> None:
+    """Print the changed settings, the warnings, and the resources that would move."""
     from flip.reconfiguration.summary import move_lines, release_lines
 
     for change in answer["changes"]:

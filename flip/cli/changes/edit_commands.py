@@ -1,4 +1,8 @@
-"""``flip data``, ``server`` and ``revert``: edit the cluster configuration without a file."""
+"""``flip data``, ``server`` and ``revert``: edit the cluster configuration without a file.
+
+Each command fetches the committed configuration from a node, edits a copy, and commits that through
+`apply.propose`.
+"""
 
 from __future__ import annotations
 
@@ -20,33 +24,51 @@ from flip.errors import BAD_CONFIGURATION
 
 TRIES = 10  # attempts when concurrent changes conflict
 
-File = dict[str, Any]
+File = dict[str, Any]  # the JSON value of the cluster configuration
+# An edit: changes the file in place, and returns an error message or None.
 Amend = Callable[[argparse.Namespace, File], str | None]
 
 
 def add(subparsers: Any) -> None:
-    add_data = "flip data add ip 192.0.2.10"
-    remove_data = "flip data remove ip 192.0.2.10"
-    data = _group(subparsers, "data", "add or remove data points", [add_data, remove_data])
+    add_data_example = "flip data add ip 192.0.2.10"
+    remove_data_example = "flip data remove ip 192.0.2.10"
+    data = _add_command_group(
+        subparsers, "data", "add or remove data points", [add_data_example, remove_data_example]
+    )
     for name, amend, help, example in (
-        ("add", _add_data, "add data points to a system", add_data),
-        ("remove", _remove_data, "release data points and remove them from a system", remove_data),
+        ("add", _add_data, "add data points to a system", add_data_example),
+        (
+            "remove",
+            _remove_data,
+            "release data points and remove them from a system",
+            remove_data_example,
+        ),
     ):
-        parser = _command(data, name, help, amend, [example])
+        parser = _add_edit_command(data, name, help, amend, [example])
         parser.add_argument("system", metavar="SYSTEM", help="name of the system")
         parser.add_argument("data", metavar="DATA_POINT", nargs="+", help="such as a virtual IP")
-    add_one = "flip server add web4 192.0.2.4 --systems ip"
-    remove_one = "flip server remove web4"
-    server = _group(subparsers, "server", "add or remove a server", [add_one, remove_one])
-    add_server(
-        _command(server, "add", "add a server, which joins when it starts", with_server, [add_one])
+    add_example = "flip server add web4 192.0.2.4 --systems ip"
+    remove_example = "flip server remove web4"
+    server = _add_command_group(
+        subparsers, "server", "add or remove a server", [add_example, remove_example]
     )
-    parser = _command(
-        server, "remove", "release a server's resources and remove it", _remove_server, [remove_one]
+    add_server(
+        _add_edit_command(
+            server, "add", "add a server, which joins when it starts", with_server, [add_example]
+        )
+    )
+    parser = _add_edit_command(
+        server,
+        "remove",
+        "release a server's resources and remove it",
+        _remove_server,
+        [remove_example],
     )
     parser.add_argument("server", metavar="ID", help="ID of the server")
     examples = ["flip revert", "flip revert 7 --dry-run"]
-    parser = _command(subparsers, "revert", "roll back to an earlier revision", None, examples)
+    parser = _add_edit_command(
+        subparsers, "revert", "roll back to an earlier revision", None, examples
+    )
     parser.add_argument(
         "revision",
         metavar="N",
@@ -72,7 +94,8 @@ def add_server(parser: argparse.ArgumentParser, *, known: bool = False) -> None:
     )
 
 
-def _group(subparsers: Any, name: str, help: str, examples: list[str]) -> Any:
+def _add_command_group(subparsers: Any, name: str, help: str, examples: list[str]) -> Any:
+    """Add a command that only has subcommands, and return the subparsers for these."""
     parser = add_command(
         subparsers, name, help=help, description=f"{help.capitalize()}.", examples=examples
     )
@@ -85,9 +108,10 @@ def _group(subparsers: Any, name: str, help: str, examples: list[str]) -> Any:
     return parser.add_subparsers(title="commands", metavar="COMMAND")
 
 
-def _command(
+def _add_edit_command(
     subparsers: Any, name: str, help: str, amend: Amend | None, examples: list[str]
 ) -> argparse.ArgumentParser:
+    """Add a command that commits the edit `amend`; None stands for a revert."""
     parser = add_command(
         subparsers,
         name,
@@ -98,20 +122,22 @@ def _command(
     )
     add_node(parser)
     add_answers(parser)
-    parser.set_defaults(run=lambda args: _repeat(args, amend))
+    parser.set_defaults(run=lambda args: _run_with_retries(args, amend))
     return parser
 
 
-def _repeat(args: argparse.Namespace, amend: Amend | None) -> int:
+def _run_with_retries(args: argparse.Namespace, amend: Amend | None) -> int:
     """Run an edit; with ``--yes``, retry on the latest configuration after a conflict."""
-    for _ in range(TRIES - 1 if args.yes and amend is not None else 0):
-        status = _run(args, amend, last=False)
+    can_retry = args.yes and amend is not None  # repeating a revert would undo a different change
+    retries = TRIES - 1 if can_retry else 0
+    for _ in range(retries):
+        status = _run_once(args, amend, last=False)
         if status != OVERTAKEN:
             return status
-    return _run(args, amend, last=True)
+    return _run_once(args, amend, last=True)
 
 
-def _run(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
+def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
     answer = client.request(control_socket(args), "config")
     file: File = copy.deepcopy(answer["file"])
     problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
@@ -137,7 +163,7 @@ def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | 
     return None
 
 
-def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None]:
+def _system_data(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None]:
     """Return the ``data`` list of the selected system, and an error message if there is none."""
     systems = file.get("cluster", {}).get("system", {})
     if args.system not in systems:
@@ -151,19 +177,19 @@ def _system(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None
 
 
 def _add_data(args: argparse.Namespace, file: File) -> str | None:
-    data, problem = _system(args, file)
-    known = set(map(id_of, data))
-    data += [one for one in dict.fromkeys(args.data) if one not in known]
+    data, problem = _system_data(args, file)
+    present = set(map(id_of, data))
+    data += [datum for datum in dict.fromkeys(args.data) if datum not in present]
     return problem
 
 
 def _remove_data(args: argparse.Namespace, file: File) -> str | None:
-    data, problem = _system(args, file)
-    known = {*map(id_of, data)}
+    data, problem = _system_data(args, file)
+    present = {*map(id_of, data)}
     for datum in args.data:
-        if datum not in known and not problem:
-            _note_missing(args, f"data point of {args.system}", datum, known)
-    data[:] = [one for one in data if id_of(one) not in args.data]
+        if datum not in present and not problem:
+            _note_missing(args, f"data point of {args.system}", datum, present)
+    data[:] = [entry for entry in data if id_of(entry) not in args.data]
     return problem
 
 
@@ -172,19 +198,19 @@ def with_server(args: argparse.Namespace, file: File) -> str | None:
     wanted: File = {"ip": args.ip, "port": args.port}
     if args.systems:
         wanted["systems"] = args.systems.split(",")
-    count = len(file["servers"])
-    known = file["servers"].setdefault(args.server, wanted)
-    _recount(file, count)
-    if _described(known) == _described(wanted):
+    former_count = len(file["servers"])
+    configured = file["servers"].setdefault(args.server, wanted)
+    _adjust_quorum(file, former_count)
+    if _described(configured) == _described(wanted):
         return None
     return (
-        f"server {shown(args.server)} already exists as {_described(known)}, not"
+        f"server {shown(args.server)} already exists as {_described(configured)}, not"
         f" {_described(wanted)}. To change it, run 'flip config > FILE', edit the file, and run"
         " 'flip apply FILE'"
     )
 
 
-def _recount(file: File, count: int) -> None:
+def _adjust_quorum(file: File, count: int) -> None:
     """Adjust a quorum that was a simple majority to the new number of servers.
 
     :param count: the number of servers before the edit.
@@ -208,11 +234,13 @@ def _remove_server(args: argparse.Namespace, file: File) -> str | None:
     kept = restricted(file, file["servers"])
     file.clear()
     file.update(kept)
-    _recount(file, count)
+    _adjust_quorum(file, count)
     return None
 
 
-def _note_missing(args: argparse.Namespace, what: str, name: str, known: Collection[str]) -> None:
+def _note_missing(
+    args: argparse.Namespace, kind: str, name: str, existing: Collection[str]
+) -> None:
     """Warn about an unknown name, which may be a typo. Not an error: removal is idempotent."""
-    text = f"flip {args.command}: there is no {what} {shown(name)}{suggestion(name, known)}"
+    text = f"flip {args.command}: there is no {kind} {shown(name)}{suggestion(name, existing)}"
     print(text, file=sys.stderr)

@@ -1,4 +1,8 @@
-"""``flip key``: rotate, save, revoke or show the cluster key."""
+"""``flip key``: rotate, save, revoke or show the cluster key.
+
+A rotation is a change of the configuration; `apply.py` explains the outcomes. It does not touch the
+hosts' files, so ``--save`` updates those.
+"""
 
 from __future__ import annotations
 
@@ -42,15 +46,15 @@ def add(subparsers: Any) -> None:
         ],
     )
     add_node(parser)
-    what = parser.add_mutually_exclusive_group(required=True)
-    what.add_argument("--rotate", action="store_true", help="generate and commit a new key")
-    what.add_argument("--drop", action="store_true", help="revoke the previous key")
-    what.add_argument(
+    action = parser.add_mutually_exclusive_group(required=True)
+    action.add_argument("--rotate", action="store_true", help="generate and commit a new key")
+    action.add_argument("--drop", action="store_true", help="revoke the previous key")
+    action.add_argument(
         "--save",
         action="store_true",
         help="write the current key to this node's key_file, or to the key in its file",
     )
-    what.add_argument("--show", action="store_true", help="print the current key")
+    action.add_argument("--show", action="store_true", help="print the current key")
     parser.add_argument(
         "--stdin",
         action="store_true",
@@ -78,6 +82,7 @@ def _show(args: argparse.Namespace) -> int:
 
 
 def _save(args: argparse.Namespace) -> int:
+    """Write the key of the running node, or that on standard input, to this host's files."""
     if args.dry_run:
         return invalid("key", "--save has no --dry-run; 'flip key --show' prints the key")
     if args.stdin:
@@ -90,16 +95,16 @@ def _save(args: argparse.Namespace) -> int:
             return invalid("key", "expected a key on standard input, as 'flip keygen' prints it")
         file = args.config or paths.SYSTEM_FILE
         reader = service_account()
-        loaded = None
+        loaded_key_file = None
     else:
         socket = control_socket(args)
         answer = _confirmed_config(socket)
         keys = key_file.listed(answer["file"]["key"])
-        loaded = answer.get("key_file")
+        loaded_key_file = answer.get("key_file")
         file = args.config or client.request(socket, "status")["config"]["path"]
-        owner = socket.stat()
-        reader = Account(owner.st_uid, owner.st_gid)
-    path = or_exit(lambda: saved_key.save(Path(file).absolute(), keys, reader, loaded))
+        socket_stat = socket.stat()  # the socket belongs to the node's account
+        reader = Account(socket_stat.st_uid, socket_stat.st_gid)
+    path = or_exit(lambda: saved_key.save(Path(file).absolute(), keys, reader, loaded_key_file))
     print(json.dumps({"path": str(path)}, indent=2) if args.json else f"Saved the key in {path}.")
     return 0
 
@@ -111,8 +116,9 @@ def _confirmed_config(socket: Path) -> dict[str, Any]:
     """
     for _ in range(ATTEMPTS):
         answer: dict[str, Any] = client.request(socket, "config")
-        same = {"file": answer["file"], "seen": answer.get("seen"), "dry": True}
-        preview = client.request(socket, "apply", timeout=REQUEST_TIMEOUT, **same)
+        # A dry run of the unchanged configuration makes the node consult its peers.
+        unchanged = {"file": answer["file"], "seen": answer.get("seen"), "dry": True}
+        preview = client.request(socket, "apply", timeout=REQUEST_TIMEOUT, **unchanged)
         if preview["outcome"] == "in force":
             return answer
         if preview["outcome"] != "overtaken":
@@ -126,17 +132,24 @@ def _confirmed_config(socket: Path) -> dict[str, Any]:
 def _rotate(args: argparse.Namespace) -> int:
     """Commit a new key; with ``--yes``, retry after a conflict with an unrelated change."""
     answer = client.request(control_socket(args), "config")
-    for left in reversed(range(TRIES if args.yes else 1)):
+    attempts = TRIES if args.yes else 1
+    for attempt in range(1, attempts + 1):
+        is_last = attempt == attempts
         file = answer["file"] | {"key": new_key()}
-        status = propose(args, file, answer.get("seen"), last=not left)
-        if status != OVERTAKEN or not left:
+        status = propose(args, file, answer.get("seen"), last=is_last)
+        if status != OVERTAKEN or is_last:
             break
         latest = client.request(control_socket(args), "config")
         if latest["file"]["key"] != answer["file"]["key"]:
             # A second rotation would displace the key that the hosts' files still have.
-            empty: dict[str, Any] = {"changes": [], "moves": [], "releases": [], "uncertain": []}
+            no_changes: dict[str, Any] = {
+                "changes": [],
+                "moves": [],
+                "releases": [],
+                "uncertain": [],
+            }
             conflict = {"outcome": "overtaken", "revision": latest["revision"], "ignored": []}
-            return report_outcome(args, empty | conflict)
+            return report_outcome(args, no_changes | conflict)
         answer = latest
     if status == 0 and not (args.dry_run or args.json):
         print("Run 'flip key --save' on every host: a node that loses its state needs the new key.")
@@ -145,6 +158,7 @@ def _rotate(args: argparse.Namespace) -> int:
 
 
 def _drop(args: argparse.Namespace) -> int:
+    """Revoke the previous key; refuse while an offline node may need it, unless forced."""
     path = control_socket(args)
     answer = client.request(path, "drop-key", dry=True, force=args.force, timeout=REQUEST_TIMEOUT)
     away = ", ".join(answer["away"])

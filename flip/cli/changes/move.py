@@ -1,4 +1,8 @@
-"""``flip move``: move a data point or a failover system, and wait until it is served."""
+"""``flip move``: move a data point or a failover system, and wait until it is served.
+
+The node turns the move into a change of the configuration and commits it; `apply.py` explains the
+outcomes. This command then polls the node until the new owner serves the data points.
+"""
 
 from __future__ import annotations
 
@@ -68,24 +72,26 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
+    """Print the changes, the warnings, and whether the move was committed."""
     from flip.log import few
     from flip.reconfiguration.summary import move_lines
 
-    # The review also has the moves that would follow if a silent node were lost.
+    # The answer also has the moves that would follow if a silent node were lost.
     moved = {(answer["system"], datum) for datum in answer["data"]}
-    moves = [one for one in answer["moves"] if (one["system"], one["datum"]) in moved]
+    moves = [move for move in answer["moves"] if (move["system"], move["datum"]) in moved]
     lines = [*answer["changes"], *move_lines(moves)]
     failback = answer.get("failback", False)  # an older node does not send it
     if failback:
         lines.append(f"{answer['system']}: the move ends the wait for failback on {args.target}")
-    lines += (f"warning: {one}" for one in answer["doubts"])
+    lines += (f"warning: {warning}" for warning in answer["doubts"])
     if pinned := [*answer["pinned"]]:
         lines.append(
             f'warning: {few(pinned)} would move too, and gets a "prefer" for its present owner;'
             " it does not fail back until you remove that"
         )
     if answer["outcome"] == "decided":
-        undo = "" if answer["role"] or failback else "; 'flip revert' undoes it"
+        is_revertible = not answer["role"] and not failback
+        undo = "; 'flip revert' undoes it" if is_revertible else ""
         lines.append(f"Committed revision {answer['revision']}{undo}.")
     elif answer["outcome"] == "in force":
         lines.append(f"The configuration already places it on {args.target}; nothing to commit.")

@@ -1,4 +1,8 @@
-"""Writes the cluster key to the place from which a node reads it: its key file, or its own file."""
+"""Writes the cluster key to the place from which a node reads it: its key file, or its own file.
+
+`flip key --save` calls this, often as root. In a configuration file, only the value of `key` is
+replaced, so that comments and layout stay.
+"""
 
 from __future__ import annotations
 
@@ -35,11 +39,13 @@ def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | 
         if key_file.SETTING in settings:
             path = _key_file(file, settings[key_file.SETTING], loaded)
             # A leftover "key" beside it would keep the node from starting.
-            if any(name == "key" for name, _, _ in _members(_text(file)[0])):
+            text, _ = _text(file)
+            if any(name == "key" for name, _, _ in _members(text)):
                 raise ValueError('it has both "key" and "key_file"; remove one of the two')
             content = key_file.text(keys).encode()
         else:
-            path, content = file, _with_key(file, keys)
+            path = file
+            content = _with_key(file, keys)
         _check_redirections(file, path)
         private_files.replace(path, content, reader)
     except ValueError as error:
@@ -51,6 +57,7 @@ def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | 
 
 
 def _key_file(file: Path, setting: Any, loaded: str | None) -> Path:
+    """Return the path that the `key_file` setting of a configuration file refers to."""
     if not isinstance(setting, str) or not setting:
         raise ValueError('"key_file" is not a path')
     if setting.split("/")[0] != "~":
@@ -62,15 +69,22 @@ def _key_file(file: Path, setting: Any, loaded: str | None) -> Path:
 
 
 def _check_redirections(file: Path, path: Path) -> None:
-    """Refuse if an unprivileged user's file or link would make root replace a different user's."""
+    """Refuse a write that an unprivileged user could have redirected to a different user's file.
+
+    The configuration `file` names `path`, and symbolic links may lead on from there. Each of them
+    must belong to root, to this user, or to the owner of the target.
+    """
     target = Path(os.path.realpath(path))
-    found = (target if target.exists() else target.parent).stat()
-    if target.exists() and not stat.S_ISREG(found.st_mode):
+    target_stat = (target if target.exists() else target.parent).stat()
+    if target.exists() and not stat.S_ISREG(target_stat.st_mode):
         raise ValueError(f"{path} is not a regular file")
-    owners = {one: one.lstat().st_uid for one in (path, *path.parents) if one.is_symlink()}
-    for one, owner in ({file: file.stat().st_uid} | owners).items():
-        if owner not in (0, os.geteuid(), found.st_uid):
-            raise ValueError(f"{one} belongs to user {owner}, but {target} does not; use one owner")
+    links = {link: link.lstat().st_uid for link in (path, *path.parents) if link.is_symlink()}
+    owners = {file: file.stat().st_uid} | links
+    for step, owner in owners.items():
+        if owner not in (0, os.geteuid(), target_stat.st_uid):
+            raise ValueError(
+                f"{step} belongs to user {owner}, but {target} does not; use one owner"
+            )
 
 
 def _text(file: Path) -> tuple[str, str]:
@@ -83,22 +97,24 @@ def _text(file: Path) -> tuple[str, str]:
 def _with_key(file: Path, keys: Sequence[str]) -> bytes:
     """Return the content of a configuration file with a different `key`, and all else as it is."""
     text, encoding = _text(file)
-    found = [(start, end) for name, start, end in _members(text) if name == "key"]
-    if len(found) != 1:
+    spans = [(start, end) for name, start, end in _members(text) if name == "key"]
+    if len(spans) != 1:
         raise ValueError('it needs exactly one "key" or "key_file"')
-    ((start, end),) = found
+    ((start, end),) = spans
     value = json.dumps(keys[0] if len(keys) == 1 else [*keys])
     return f"{text[:start]}{value}{text[end:]}".encode(encoding)
 
 
 def _members(text: str) -> Iterator[tuple[str, int, int]]:
     """Yield each top-level name of a valid document, with the start and end of its value."""
+    # Comments become whitespace, so offsets in the result are valid in `text` too.
     bare = plain(text.replace("\r", "\n"))
     decoder = json.JSONDecoder()
 
-    def skip(at: int) -> int:
-        separators = _SEPARATORS.match(bare, at)
-        return separators.end() if separators else at
+    def skip(position: int) -> int:
+        """Return the first position from here on that is not whitespace or a separator."""
+        separators = _SEPARATORS.match(bare, position)
+        return separators.end() if separators else position
 
     end = bare.index("{") + 1
     while bare[skip(end)] != "}":

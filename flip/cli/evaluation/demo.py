@@ -39,7 +39,8 @@ def run(args: argparse.Namespace) -> int:
     from flip.demo.session import perform
 
     with open(os.devnull, "w") as devnull:
-        screen = Screen(devnull if args.json else sys.stdout or devnull)
+        is_silent = args.json or not sys.stdout  # it is None if the shell has closed it
+        screen = Screen(devnull if is_silent else sys.stdout)
         outcome = perform(screen, keep=args.keep)
         screen.end(outcome)
     if args.json:
@@ -50,7 +51,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 class Screen:
-    """The demo's output, on a terminal or as plain text."""
+    """The demo's output, on a terminal or as plain text.
+
+    It implements `flip.demo.session.DemoDisplay`, which documents the methods.
+    """
 
     def __init__(self, file: TextIO) -> None:
         self._file = unescaped(file)
@@ -127,6 +131,7 @@ class Screen:
         self._file.flush()
 
     def _clear(self) -> None:
+        """Erase the progress line that `waiting` has left on the terminal."""
         if self._is_waiting:
             self._is_waiting = False
             print("\r\x1b[K", end="", file=self._file)
@@ -138,11 +143,9 @@ def _cell(seen: Observation, id: str) -> Cell:
     held = seen.held(id)
     if held is None:
         return Cell("x", "red")
-    return (
-        Cell(", ".join(sorted(held)), "green")
-        if held or id not in ARBITERS
-        else Cell("(arbiter)", "dim")
-    )
+    if id in ARBITERS and not held:
+        return Cell("(arbiter)", "dim")
+    return Cell(", ".join(sorted(held)), "green")
 
 
 def _print_failure(outcome: DemoOutcome) -> None:

@@ -1,4 +1,8 @@
-"""``flip plan``: show the resource placement, and the moves that failures would cause."""
+"""``flip plan``: show the resource placement, and the moves that failures would cause.
+
+A running node predicts the placement from the cluster's state. Without one, it is computed from the
+configuration alone.
+"""
 
 from __future__ import annotations
 
@@ -84,17 +88,18 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     cluster = or_exit(lambda: load_placed(args))
     config = cluster.config
-    first = _ids(args.down)
-    later = _ids(args.then_down)
-    unknown = sorted((first | later) - config.servers.keys())
+    down = _ids(args.down)
+    then_down = _ids(args.then_down)
+    unknown = sorted((down | then_down) - config.servers.keys())
     for name in unknown:
         message = f"there is no server {shown(name)}{suggestion(name, config.servers)}"
         print(f"flip plan: {message}", file=sys.stderr)
     if unknown:
         return BAD_CONFIGURATION
-    (active, before, after), basis = _scenarios(args, cluster, [frozenset(), first, first | later])
+    scenarios, basis = _scenarios(args, cluster, [frozenset(), down, down | then_down])
+    active, before, after = scenarios
     if args.json:
-        answer = _json(config, before, after) if later else _described(config, before.plan)
+        answer = _json(config, before, after) if then_down else _described(config, before.plan)
         print(json.dumps(answer, indent=2))
         for note in basis.notes.get(after.down, ()):
             print(f"Note: {note}", file=sys.stderr)
@@ -102,15 +107,35 @@ def run(args: argparse.Namespace) -> int:
         if config.revision:
             print(f"Placement: {cluster.source}.", file=sys.stderr)
         return 0
+    cases = [active]
+    if down:
+        cases.append(before)
+    if then_down:
+        cases.append(after)
+    _print_plan(cluster, cases, basis, transition=(before, after) if then_down else None)
+    return 0
+
+
+def _print_plan(
+    cluster: PlacedCluster,
+    cases: Sequence[PlanScenario],
+    basis: PlanBasis,
+    *,
+    transition: tuple[PlanScenario, PlanScenario] | None,
+) -> None:
+    """Print each system's placement in all `cases`, and what the result is based on.
+
+    :param transition: the two scenarios between which to list the moves, if any.
+    """
     page = Page()
-    cases = [active, *([before] if first else []), *([after] if later else [])]
-    for number, system in enumerate(config.systems.values()):
+    for number, system in enumerate(cluster.config.systems.values()):
         if number:
             page.line()
-        _print_placement(page, config, system, cases, basis)
-    if later:
+        _print_placement(page, cluster.config, system, cases, basis)
+    if transition is not None:
+        before, after = transition
         page.line()
-        _print_moves(page, config, before, after, basis)
+        _print_moves(page, cluster.config, before, after, basis)
     for case in cases:
         for note in basis.notes.get(case.down, ()):
             page.line()
@@ -118,7 +143,6 @@ def run(args: argparse.Namespace) -> int:
     page.line()
     page.paragraph(Cell("State:"), basis.statement)
     page.paragraph(Cell("Placement:"), f"{cluster.source}.")
-    return 0
 
 
 def _scenarios(
@@ -207,6 +231,7 @@ def _label(case: PlanScenario, basis: PlanBasis) -> str:
 
 
 def _ids(options: Sequence[str]) -> frozenset[str]:
+    """Return the node IDs in the comma-separated values of a repeated option."""
     return frozenset(name.strip() for option in options for name in option.split(",") if name)
 
 
@@ -248,7 +273,10 @@ def _print_placement(
     ids = sorted(config.servers)
     cells = {id: [_cell(config, system, case, id, basis) for case in cases] for id in ids}
     wide: list[Row] = [["", *ids]]
-    wide += [[_label(case, basis), *(cells[id][n] for id in ids)] for n, case in enumerate(cases)]
+    wide += [
+        [_label(case, basis), *(cells[id][column] for id in ids)]
+        for column, case in enumerate(cases)
+    ]
     tall: list[Row] = [["", *(_label(case, basis) for case in cases)]]
     tall += [[id, *cells[id]] for id in ids]
     page.table(wide if page.fits(wide) else tall)
@@ -266,11 +294,12 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
     """Print a system's groups, preferred owners, units, order and weights."""
     rows: list[Row] = []
     for point in system.special.values():
-        group = len(point.members) > 1 or point.members != (point.id,)
+        is_group = len(point.members) > 1 or point.members != (point.id,)
         prefers = f"prefers {point.prefer}" if point.prefer is not None else ""
-        if group or prefers:
-            members = listing(point.members) if group else Cell("")
-            rows.append([f"  {point.id}:" if group else f"  {point.id}", members, prefers])
+        if is_group:
+            rows.append([f"  {point.id}:", listing(point.members), prefers])
+        elif prefers:
+            rows.append([f"  {point.id}", Cell(""), prefers])
     _print_list(page, rows)
     if system.units:
         page.paragraph(Cell("  units:"), ", ".join(system.units))
@@ -284,6 +313,7 @@ def _print_preferences(page: Page, config: Config, system: System) -> None:
 
 
 def _cell(config: Config, system: System, case: PlanScenario, id: str, basis: PlanBasis) -> Cell:
+    """Return the table cell that shows what node `id` holds in a scenario."""
     server = config.servers[id]
     if id in case.down or id in basis.absent:
         return Cell("x", "red")
@@ -298,17 +328,17 @@ def _print_moves(
     from flip.allocation import moves
 
     page.line(Cell(f"From {_label(before, basis)} to {after.label}:", "bold"))
-    found = moves(before.plan, after.plan)
+    all_moves = moves(before.plan, after.plan)
     for name, system in config.systems.items():
         by_direction: dict[str, list[str]] = {}
-        for move in found:
+        for move in all_moves:
             if move.system == name:
                 direction = f"{move.source or '(none)'} -> {move.target or '(none)'}"
                 by_direction.setdefault(direction, []).append(move.datum)
         count = len({datum for data in by_direction.values() for datum in data})
         total = len(system.data)
-        none = f"none of {total} data points" if total > 1 else "nothing"
-        moved = portion(count, total, "data point") if count else none
+        no_moves = f"none of {total} data points" if total > 1 else "nothing"
+        moved = portion(count, total, "data point") if count else no_moves
         page.line(f"{name} moves {moved}")
         _print_list(
             page, [[f"  {direction}", listing(data)] for direction, data in by_direction.items()]

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from flip.simulation.playback import RecordedRun
     from flip.simulation.report.answers import Answers
 
+# Exit statuses; see `NOTES`.
 VIOLATED = 1
 OWNERLESS = 3
 INTERRUPTED = 130
@@ -110,7 +111,7 @@ def add(subparsers: Any) -> None:
             f"--{kind}",
             dest="faults",
             action="append",
-            type=f"{kind} {{}}".format,  # all kinds share one list
+            type=f"{kind} {{}}".format,  # all kinds share one list, of "KIND ARGUMENT"
             metavar=cls.form,
             help=f"{cls.meaning} Example: {cls.example}".replace("%", "%%"),
         )
@@ -123,64 +124,65 @@ def run(args: argparse.Namespace) -> int:
 
     ignore_logs()
     try:
-        asked = or_exit(lambda: read_input(args))
+        simulation = or_exit(lambda: read_input(args))
     except (BadFault, BadSchedule, UnusableOption) as error:
         return invalid("simulate", error)
-    if asked.source and not args.json:
-        Page().paragraph(Cell("Placement:"), f"{asked.source}.")
-    return _run_once(args, asked) if args.repeat is None else _run_often(args, asked)
+    if simulation.source and not args.json:
+        Page().paragraph(Cell("Placement:"), f"{simulation.source}.")
+    return _run_once(args, simulation) if args.repeat is None else _run_often(args, simulation)
 
 
-def _run_once(args: argparse.Namespace, asked: SimulationInput) -> int:
+def _run_once(args: argparse.Namespace, simulation: SimulationInput) -> int:
     from flip.cli.evaluation.simulation_page import following, show
 
-    with following(asked.schedule.duration, silent=args.json) as watch:
-        rehearsal = asked.play(asked.schedule, watch=watch)
+    with following(simulation.schedule.duration, silent=args.json) as watch:
+        recorded = simulation.play(simulation.schedule, watch=watch)
     if args.json:
         from flip.simulation.report.timeline import timeline
 
-        lines = [line.as_json() for line in timeline(rehearsal.recording)]
-        extra = {"timeline": lines, "placement": asked.source}
-        print(json.dumps(rehearsal.answers.as_json() | extra, indent=2))
+        lines = [line.as_json() for line in timeline(recorded.recording)]
+        extra = {"timeline": lines, "placement": simulation.source}
+        print(json.dumps(recorded.answers.as_json() | extra, indent=2))
     else:
-        show(Page(), rehearsal)
+        show(Page(), recorded)
     if args.picture is not None:
-        _draw(args.picture, rehearsal)
-    return _status([rehearsal.answers])
+        _draw(args.picture, recorded)
+    return _status([recorded.answers])
 
 
-def _run_often(args: argparse.Namespace, asked: SimulationInput) -> int:
+def _run_often(args: argparse.Namespace, simulation: SimulationInput) -> int:
+    """Run the simulation with ``--repeat`` seeds; after Ctrl-C, report the completed runs."""
     from flip.cli.evaluation.simulation_page import counting, show_spreads
     from flip.simulation.repetition import repeated, spreads
 
     answers: list[Answers] = []
-    stopped = False
+    interrupted = False
     try:
         # Start the worker processes first, because the progress bar starts a thread.
         with (
-            repeated(asked.play, asked.schedule, args.repeat, args.workers) as runs,
+            repeated(simulation.play, simulation.schedule, args.repeat, args.workers) as runs,
             counting(args.repeat, silent=args.json) as advance,
         ):
-            for found in runs:
-                answers.append(found)
+            for result in runs:
+                answers.append(result)
                 advance()
     except KeyboardInterrupt:
-        stopped = True
+        interrupted = True
     if not answers:
         return INTERRUPTED
     spread = spreads(answers)
     if args.json:
-        extra = {"each": [found.as_json() for found in answers], "placement": asked.source}
+        extra = {"each": [result.as_json() for result in answers], "placement": simulation.source}
         print(json.dumps({"runs": len(answers)} | spread.as_json() | extra, indent=2))
     else:
         show_spreads(Page(), spread, answers)
-    if args.picture is not None and not stopped:
-        worst = max(answers, key=lambda found: (found.violation is not None, found.longest_gap))
-        _draw(args.picture, asked.play(replace(asked.schedule, seed=worst.seed)))
-    return INTERRUPTED if stopped else _status(answers)
+    if args.picture is not None and not interrupted:
+        worst = max(answers, key=lambda result: (result.violation is not None, result.longest_gap))
+        _draw(args.picture, simulation.play(replace(simulation.schedule, seed=worst.seed)))
+    return INTERRUPTED if interrupted else _status(answers)
 
 
-def _draw(path: Path, rehearsal: RecordedRun) -> None:
+def _draw(path: Path, recorded: RecordedRun) -> None:
     """Write the timeline chart as SVG or HTML.
 
     :raises OSError: the file cannot be written.
@@ -188,15 +190,15 @@ def _draw(path: Path, rehearsal: RecordedRun) -> None:
     from flip.simulation.picture import draw, page
     from flip.simulation.report.timeline import timeline
 
-    picture = draw(rehearsal.recording, rehearsal.answers)
+    picture = draw(recorded.recording, recorded.answers)
     if path.suffix == ".html":
-        picture = page(picture, timeline(rehearsal.recording))
+        picture = page(picture, timeline(recorded.recording))
     path.write_text(picture, encoding="utf-8")
     print(f"Wrote {path}", file=sys.stderr)
 
 
 def _status(answers: Sequence[Answers]) -> int:
     """Return the exit status for the results of one or more runs."""
-    if any(found.violation is not None for found in answers):
+    if any(result.violation is not None for result in answers):
         return VIOLATED
-    return OWNERLESS if any(found.ownerless for found in answers) else 0
+    return OWNERLESS if any(result.ownerless for result in answers) else 0

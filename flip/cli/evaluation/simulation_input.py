@@ -1,4 +1,8 @@
-"""Validation of the ``flip simulate`` options, and their conversion to a schedule."""
+"""Validation of the ``flip simulate`` options, and their conversion to a schedule.
+
+A *schedule* is all that determines a run: the cluster's settings, the seed, the duration and the
+faults.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ from flip.simulation.schedules import Schedule
 
 SEED = 1
 CALM = 30.0  # seconds to simulate after the last fault
-SHORTEST = 60.0
+SHORTEST = 60.0  # seconds to simulate at least, without --duration
 MOST_WORK = 1e9  # servers x (seconds + data points) x runs: at least two weeks of CPU time
 MOST_NODES = 5000
 NO_INTERFACE = "none"
@@ -71,41 +75,45 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
     if args.config is None:
         raise UnusableOption("specify a configuration (-c FILE) or a schedule (--schedule FILE)")
     # The file's node ID and this host's capabilities do not matter in a simulation.
-    given, description, source = load_placed(args, file_only=args.nodes is not None)
-    servers = len(description["servers"])
+    loaded, description, source = load_placed(args, file_only=args.nodes is not None)
     if args.nodes is not None:
-        if not servers <= args.nodes <= MOST_NODES:
-            raise UnusableOption(
-                f"--nodes {args.nodes}: expected a number from {servers} (the configured"
-                f" servers) to {MOST_NODES}"
-            )
-        description = scaled(description, args.nodes)
+        description = _grown(description, args.nodes)
     description = simulated(description)
     faults = _faults(args.faults or ())
-    files = _files(faults, given, description["servers"], args.nodes)
+    files = _files(faults, loaded, description["servers"], args.nodes)
     duration = _duration(args.duration, faults)
     config = configured(description)
-    later = {name: configured(one) for name, one in files.items()}
-    check(faults, config, duration, later)
+    applied_configs = {name: configured(file) for name, file in files.items()}
+    check(faults, config, duration, applied_configs)
     seed = SEED if args.seed is None else args.seed
-    homes = {name: system.homes for name, system in given.systems.items() if system.homes}
+    default_owners = {name: system.homes for name, system in loaded.systems.items() if system.homes}
     schedule = Schedule(
-        description, seed, duration, tuple(map(str, faults)), files=files, homes=homes
+        description, seed, duration, tuple(map(str, faults)), files=files, homes=default_owners
     )
-    for one in (config, *later.values()):
-        _check_work(schedule, one, args.repeat or 1)
-    carrier = _uplink(args.gossip_interface, given)
-    play = partial(record_run, hook_time=_hook_time(args.hook_time), uplink=carrier)
+    for stage in (config, *applied_configs.values()):
+        _check_work(schedule, stage, args.repeat or 1)
+    gossip_interface = _uplink(args.gossip_interface, loaded)
+    play = partial(record_run, hook_time=_hook_time(args.hook_time), uplink=gossip_interface)
     return SimulationInput(schedule, play, source)
 
 
+def _grown(description: Mapping[str, Any], nodes: int) -> Mapping[str, Any]:
+    """Return the settings of the cluster with servers added, up to a total of `nodes`."""
+    servers = len(description["servers"])
+    if not servers <= nodes <= MOST_NODES:
+        raise UnusableOption(
+            f"--nodes {nodes}: expected a number from {servers} (the configured"
+            f" servers) to {MOST_NODES}"
+        )
+    return scaled(description, nodes)
+
+
 def _check_numbers(args: argparse.Namespace) -> None:
-    for option, value, most in (
-        ("--repeat", args.repeat, 1_000_000),
-        ("--workers", args.workers, 1024),
-        ("--seed", args.seed, 2**63),
+    for option, value, least, most in (
+        ("--repeat", args.repeat, 1, 1_000_000),
+        ("--workers", args.workers, 1, 1024),
+        ("--seed", args.seed, 0, 2**63),
     ):
-        least = 0 if option == "--seed" else 1
         if value is not None and not least <= value <= most:
             raise UnusableOption(f"{option} {value}: expected a number from {least} to {most}")
     if args.duration is not None and not 0 < args.duration <= notation.LONGEST:
@@ -131,7 +139,7 @@ def _from_schedule(args: argparse.Namespace) -> SimulationInput:
             raise UnusableOption(f"{option} cannot be used with --schedule")
     schedule = Schedule.load(args.schedule)
     config = configured(schedule.config)
-    files = {name: configured(one) for name, one in schedule.files.items()}
+    files = {name: configured(file) for name, file in schedule.files.items()}
     check(schedule.parsed, config, schedule.duration, files)
     _check_work(schedule, config, args.repeat or 1)
     if args.seed is not None:
@@ -139,15 +147,15 @@ def _from_schedule(args: argparse.Namespace) -> SimulationInput:
     return SimulationInput(schedule, replay)
 
 
-def _uplink(asked: str | None, config: Config) -> str | None:
+def _uplink(option: str | None, config: Config) -> str | None:
     """Return the interface that carries both gossip and VIPs, or None."""
-    if asked is None:
+    if option is None:
         return uplink(config)
-    known = interfaces(config)
-    if asked not in (*known, NO_INTERFACE):
-        hint = suggestion(asked, [*known, NO_INTERFACE])
-        raise UnusableOption(f"--gossip-interface: flip sets no address on {shown(asked)}{hint}")
-    return asked if asked in known else None
+    names = interfaces(config)
+    if option not in (*names, NO_INTERFACE):
+        hint = suggestion(option, [*names, NO_INTERFACE])
+        raise UnusableOption(f"--gossip-interface: flip sets no address on {shown(option)}{hint}")
+    return option if option in names else None
 
 
 def _faults(texts: Sequence[str]) -> list[Fault]:
@@ -176,28 +184,28 @@ def _files(
     if applied and nodes is not None:
         raise UnusableOption("--apply cannot be used with --nodes: its file lacks the new nodes")
     files: dict[str, Mapping[str, Any]] = {}
-    known = dict(servers)
+    seen_servers = dict(servers)
     for fault in sorted(applied, key=lambda fault: fault.span.begin):
         if not Path(fault.file).exists():
             raise UnusableOption(f"--{fault}: there is no file {shown(fault.file)}")
         after, description = load_cluster(fault.file, environ={})
         follow(replace(before, keys=after.keys), after)  # a revision rotates the key safely
         before = after
-        files[fault.file] = simulated(description, known)
-        known = files[fault.file]["servers"] | known
+        files[fault.file] = simulated(description, seen_servers)
+        seen_servers = files[fault.file]["servers"] | seen_servers
     return files
 
 
-def _duration(asked: float | None, faults: Sequence[Fault]) -> float:
-    if asked is not None:
-        return asked
+def _duration(option: float | None, faults: Sequence[Fault]) -> float:
+    if option is not None:
+        return option
     return min(max([SHORTEST, *(fault.span.last + CALM for fault in faults)]), notation.LONGEST)
 
 
 def _check_work(schedule: Schedule, config: Config, runs: int) -> None:
     """Reject a simulation that would take weeks to run."""
     servers = len(config.servers)
-    data = sum(len(one.data) for one in config.systems.values())
+    data = sum(len(system.data) for system in config.systems.values())
     if runs * servers * (schedule.duration + data) > MOST_WORK:
         times = f" {runs:,} times" if runs > 1 else ""
         raise UnusableOption(

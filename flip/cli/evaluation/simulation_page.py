@@ -1,4 +1,7 @@
-"""Human-readable output of ``flip simulate``: progress, one run, or statistics of many."""
+"""Human-readable output of ``flip simulate``: progress, one run, or statistics of many.
+
+`Answers` holds the results of one run, and `RepeatedRuns` their distributions over many seeds.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,7 @@ MOST_LINES = 200  # timeline lines
 OF_LINKS = "link ", "unplug "  # faults that can also interrupt gossip
 
 ALWAYS = "NO LIVE OWNER", "NO ANSWER"  # other columns are omitted when empty
+# The columns of the data point table, each with the intervals that it sums up.
 TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "NO LIVE OWNER": lambda point: point.gaps,
     "NO ANSWER": lambda point: point.unanswered,
@@ -62,11 +66,11 @@ def show(page: Page, rehearsal: RecordedRun) -> None:
     _show_verdict(page, answers)
 
 
-def _show_assumption(page: Page, rehearsal: RecordedRun) -> None:
+def _show_assumption(page: Page, recorded: RecordedRun) -> None:
     """Print whether link faults were assumed to interrupt gossip."""
-    if not any(mark.text.startswith(OF_LINKS) for mark in rehearsal.recording.faults):
+    if not any(mark.text.startswith(OF_LINKS) for mark in recorded.recording.faults):
         return
-    name = rehearsal.answers.gossip_interface
+    name = recorded.answers.gossip_interface
     if name is None:
         text = "gossip uses a separate network, so a link failure does not isolate a node."
     else:
@@ -91,15 +95,15 @@ def _show_failures(page: Page, answers: Answers) -> None:
 
 
 def _show_data(page: Page, answers: Answers) -> None:
-    several = len({point.system for point in answers.data}) > 1
+    several_systems = len({point.system for point in answers.data}) > 1
     worst = sorted(answers.data, key=_severity, reverse=True)[:MOST_POINTS]
     shown = [point for point in answers.data if point in worst]
-    names = [f"{point.system} {point.datum}" if several else point.datum for point in shown]
+    names = [f"{point.system} {point.datum}" if several_systems else point.datum for point in shown]
     columns: list[Sequence[Cell | str]] = []
     for title, times in TIMES.items():
-        found = [times(point) for point in shown]
-        if any(found) or title in ALWAYS:
-            columns.append([title, *map(_lengths, found)])
+        intervals = [times(point) for point in shown]
+        if any(intervals) or title in ALWAYS:
+            columns.append([title, *map(_lengths, intervals)])
     columns += [["MOVES", *map(_moves, shown)], ["AT THE END", *map(_at_end, shown)]]
     _show_columns(page, ["DATA POINT", *names], columns)
     if len(answers.data) > len(shown):
@@ -131,18 +135,20 @@ def _moves(point: Ownership) -> str:
 
 
 def _severity(point: Ownership) -> tuple[bool, float, float, int]:
-    both = total(point.together) + total(point.apart)
-    return not (point.live_at_end or point.removed), total(point.gaps), both, point.moves
+    """Return a sort key that is greater for a data point that fared worse."""
+    with_two_owners = total(point.together) + total(point.apart)
+    ends_ownerless = not (point.live_at_end or point.removed)
+    return ends_ownerless, total(point.gaps), with_two_owners, point.moves
 
 
 def _at_end(point: Ownership) -> Cell:
     if point.removed:
         return Cell("not configured" if not point.owners else f"still on {', '.join(point.owners)}")
-    others = ", ".join(id for id in point.owners if id not in point.live_owners)
+    dead_owners = ", ".join(id for id in point.owners if id not in point.live_owners)
     if point.live_at_end:
-        also = f" (also {others})" if others else ""
+        also = f" (also {dead_owners})" if dead_owners else ""
         return Cell(", ".join(point.live_owners) + also, "green")
-    return Cell(f"no live owner (on {others})" if others else "unserved", "bold red")
+    return Cell(f"no live owner (on {dead_owners})" if dead_owners else "unserved", "bold red")
 
 
 def _lengths(intervals: Sequence[Interval]) -> Cell:
@@ -178,8 +184,8 @@ def _show_verdict(page: Page, answers: Answers) -> None:
         f" {quantity(answers.false_downs, 'time')}.",
     )
     if count := len(answers.ownerless):
-        some = quantity(count, "data point ends", "data points end")
-        page.line(Cell(f"{some} without a live owner.", "bold red"))
+        subject = quantity(count, "data point ends", "data points end")
+        page.line(Cell(f"{subject} without a live owner.", "bold red"))
     if answers.violation is not None:
         page.line(Cell("The run was aborted because a safety rule was violated:", "bold red"))
         for line in answers.violation.splitlines():
@@ -196,14 +202,21 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
             _show_groups(page, title, groups, questions)
     rows: list[Row] = [["PER RUN", "MEDIAN", "P95", "MAX"]]
     for question, name in CLUSTER.items():
-        found = spreads.cluster[question]
+        distribution = spreads.cluster[question]
         as_text = _seconds if question in IN_SECONDS else _count
-        rows.append([name, *map(as_text, (found.median, found.p95, found.max))])
+        rows.append(
+            [name, *map(as_text, (distribution.median, distribution.p95, distribution.max))]
+        )
     for question, name in (("packets", "datagrams"), ("bytes", "bytes")):
         nodes = [spread[question] for spread in spreads.traffic.values()]
         rows.append([f"{name} a node sends per second", *map(_count, _highest(nodes))])
     page.table(rows)
     page.line()
+    _show_seeds(page, runs)
+
+
+def _show_seeds(page: Page, runs: Sequence[Answers]) -> None:
+    """Print the range of seeds, and the first seeds of the runs that ended badly."""
     first = runs[0].seed
     last = runs[-1].seed
     page.line(f"{len(runs)} runs of {runs[0].duration:g} s, seeds {first} to {last}.")
@@ -220,6 +233,7 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
         )
 
 
+# The row headings of `show_spreads`, by the name of the result.
 FAILURE = {
     "suspected": "first suspected",
     "down": "first down",
@@ -251,16 +265,23 @@ def _show_groups(
     groups: Mapping[str, Mapping[str, AnswerDistribution]],
     questions: Mapping[str, str],
 ) -> None:
+    """Print a table of statistics, for the groups with the highest maximum.
+
+    :param groups: for each failure or data point, the distribution of each result.
+    :param questions: the row heading of each result to print.
+    """
     rows: list[Row] = [[title, "", "MEDIAN", "P95", "MAX", "RUNS"]]
     worst = sorted(groups, key=lambda name: -_most(groups[name].values()))[:MOST_POINTS]
-    for name in (name for name in groups if name in worst):
-        label = name
-        for question, words in questions.items():
-            found = groups[name][question]
-            if not found.max and question != next(iter(questions)):
+    shown = [name for name in groups if name in worst]
+    first_question = next(iter(questions))
+    for name in shown:
+        label = name  # only in the first row of the group
+        for question, heading in questions.items():
+            spread = groups[name][question]
+            if not spread.max and question != first_question:
                 continue  # never occurred in any run
-            times = map(_seconds, (found.median, found.p95, found.max))
-            rows.append([label, words, *times, f"{found.count} of {found.runs}"])
+            times = map(_seconds, (spread.median, spread.p95, spread.max))
+            rows.append([label, heading, *times, f"{spread.count} of {spread.runs}"])
             label = ""
     page.table(rows)
     if len(groups) > len(worst):
@@ -268,15 +289,15 @@ def _show_groups(
     page.line()
 
 
-def _most(found: Iterable[AnswerDistribution]) -> float:
-    return max((spread.max or 0.0 for spread in found), default=0.0)
+def _most(distributions: Iterable[AnswerDistribution]) -> float:
+    return max((spread.max or 0.0 for spread in distributions), default=0.0)
 
 
 def _highest(
-    found: Sequence[AnswerDistribution],
+    distributions: Sequence[AnswerDistribution],
 ) -> tuple[float | None, float | None, float | None]:
     """Return the median, p95 and maximum of the distribution with the highest maximum."""
-    highest = max(found, key=lambda spread: spread.max or 0.0)
+    highest = max(distributions, key=lambda spread: spread.max or 0.0)
     return highest.median, highest.p95, highest.max
 
 
@@ -295,7 +316,12 @@ def following(duration: float, *, silent: bool) -> Iterator[Callable[[World], No
     :param duration: length of the run in simulated seconds.
     """
     with _bar("simulated seconds", silent) as bar:
-        yield lambda world: world.observe(_Follower(bar, duration)) if not bar.disable else None
+
+        def attach(world: World) -> None:
+            if not bar.disable:
+                world.observe(_Follower(bar, duration))
+
+        yield attach
 
 
 @contextmanager

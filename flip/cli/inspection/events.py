@@ -1,4 +1,8 @@
-"""``flip events``: show a node's log of cluster events and their causes."""
+"""``flip events``: show a node's log of cluster events and their causes.
+
+The node returns the events in pages, each with a cursor, `after`, for the next request. With
+``--follow``, a request waits until there is a new event.
+"""
 
 from __future__ import annotations
 
@@ -60,16 +64,16 @@ def run(args: argparse.Namespace) -> int:
             if args.json:
                 print(json.dumps(event))
             else:
-                at = when(event["time"], "%Y-%m-%d %H:%M:%S.%f")[:MILLISECONDS]
-                page.line(Cell(at, "dim"), f"  {event['text']}")
+                timestamp = when(event["time"], "%Y-%m-%d %H:%M:%S.%f")[:MILLISECONDS]
+                page.line(Cell(timestamp, "dim"), f"  {event['text']}")
         print(end="", flush=True)  # output to a pipe is block-buffered
     return 0
 
 
 def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Event]]:
     """Yield events from the node, one page at a time."""
-    which = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
-    answer = client.request(socket, "events", **which)
+    selection = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
+    answer = client.request(socket, "events", **selection)
     yield answer["events"]
     while follow or answer["events"]:
         wait = WAIT if follow else 0.0
@@ -80,12 +84,12 @@ def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Eve
         except ControlUnavailable:
             if not follow:
                 raise
-            _await(socket, answer["after"])
+            _await_node(socket, answer["after"])
             continue
         yield answer["events"]
 
 
-def _await(socket: Path, after: int) -> None:
+def _await_node(socket: Path, after: int) -> None:
     """Block until the node responds again, for example after a restart."""
     print("flip events: the node is not responding; retrying", file=sys.stderr)
     while True:
@@ -97,16 +101,16 @@ def _await(socket: Path, after: int) -> None:
         return
 
 
-def _concerning(what: str | None) -> Callable[[Event], bool]:
+def _concerning(name: str | None) -> Callable[[Event], bool]:
     """Return a filter for events that involve or mention a system, data point or node."""
-    if what is None:
+    if name is None:
         return lambda event: True
     # Match whole names only: 10.0.0.1 must not match 10.0.0.10.
-    named = re.compile(rf"(?<![\w.:/-]){re.escape(what)}(?![\w/-]|[.:]\w)")
+    pattern = re.compile(rf"(?<![\w.:/-]){re.escape(name)}(?![\w/-]|[.:]\w)")
     fields = ("system", "from", "to")
 
     def concerns(event: Event) -> bool:
-        about = what in event.get("data", ()) or what in map(event.get, fields)
-        return about or named.search(event["text"]) is not None
+        involves = name in event.get("data", ()) or name in map(event.get, fields)
+        return involves or pattern.search(event["text"]) is not None
 
     return concerns

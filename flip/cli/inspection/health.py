@@ -15,7 +15,7 @@ from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
 CRITICAL = 2  # exit status, by the monitoring plugin convention
-WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
+WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")  # by exit status
 OTHER_USER = (
     "Cannot find the control socket: the node belongs to a different user, or has never started."
     " Run this command as the node's user, or name the socket with --socket."
@@ -44,7 +44,8 @@ def run(args: argparse.Namespace) -> int:
     code, text, performance = _evaluate(args)
     # In plugin output, "|" starts the performance data and a newline ends the summary.
     line = " ".join(text.replace("|", "/").split())
-    print(f"FLIP {WORDS[code]} - {line}{f' | {performance}' if performance else ''}")
+    suffix = f" | {performance}" if performance else ""
+    print(f"FLIP {WORDS[code]} - {line}{suffix}")
     return code
 
 
@@ -61,21 +62,22 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     except SystemExit:
         return UNKNOWN, errors.getvalue(), ""
     except ControlUnavailable as error:
-        guessed = args.socket is None and args.config is not None
+        path_is_derived = args.socket is None and args.config is not None
         missing = isinstance(error.__cause__, FileNotFoundError)
-        if guessed and missing and belongs_to_other_user(args.config, args.id):
+        if path_is_derived and missing and belongs_to_other_user(args.config, args.id):
             return UNKNOWN, OTHER_USER, ""
         # An unresponsive node is critical. A permission error says nothing about its health.
         silent = isinstance(error.__cause__, FileNotFoundError | ConnectionError | TimeoutError)
         return CRITICAL if silent else UNKNOWN, explained(error), ""
     except FlipError as error:
         return UNKNOWN, str(error), ""
-    found = find_problems(status)
-    more = f" (and {len(found) - 1} more: flip status)" if len(found) > 1 else ""
-    return severity(found), f"{headline(status, found)}{more}", _performance_data(status)
+    problems = find_problems(status)
+    more = f" (and {len(problems) - 1} more: flip status)" if len(problems) > 1 else ""
+    return severity(problems), f"{headline(status, problems)}{more}", _performance_data(status)
 
 
 def _performance_data(status: Any) -> str:
+    """Return the plugin's measurements, each as ``name=value;warning;critical;min;max``."""
     from flip.monitoring.problems import online_count
 
     data = status.get("data", {}).values()

@@ -1,4 +1,8 @@
-"""``flip status``: show the health, peers and resources of a running node."""
+"""``flip status``: show the health, peers and resources of a running node.
+
+The node answers with a JSON document, whose fields `flip/monitoring/status_types.py` defines.
+Fields that older nodes lack are read with `get`.
+"""
 
 from __future__ import annotations
 
@@ -96,9 +100,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _ask(path: Path, what: str | None) -> Any:
-    return (
-        client.request(path, "status") if what is None else client.request(path, "where", what=what)
-    )
+    if what is None:
+        return client.request(path, "status")
+    return client.request(path, "where", what=what)
 
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
@@ -136,10 +140,10 @@ def _show_verdict(status: Status, page: Page) -> None:
     from flip.alarms import Severity
     from flip.monitoring.problems import find_problems, headline
 
-    found = find_problems(status)
-    if not found:
-        page.line(Cell(headline(status, found), "green"))
-    for problem in found:
+    problems = find_problems(status)
+    if not problems:
+        page.line(Cell(headline(status, problems), "green"))
+    for problem in problems:
         critical = problem.severity is Severity.CRITICAL
         marker = "ALARM" if critical or problem.cure is not None else "WAIT"
         page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
@@ -147,6 +151,7 @@ def _show_verdict(status: Status, page: Page) -> None:
 
 
 def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
+    """Print this node's own state: quorum, witness, uptime, version and configuration."""
     needed = f"(needs {status['quorum']} of {len(status['members'])})"
     quorum = Cell(f"has quorum {needed}", "green")
     if not status["in_touch"]:
@@ -156,8 +161,8 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
     page.line(Cell(status["id"], "bold"), f" is {_label(status['status'])}, ", quorum)
     witness = status["witness"]
     if witness is not None and witness["reached"]:
-        answers = [one for one, ago in witness["answered"].items() if ago is not None]
-        page.line(f"witness reachable: {', '.join(answers)}")
+        answering = [address for address, ago in witness["answered"].items() if ago is not None]
+        page.line(f"witness reachable: {', '.join(answering)}")
     config = status["config"]
     version = f" (config_version {config['version']})" if config["version"] else ""
     if config.get("revision"):  # older nodes do not report one
@@ -180,40 +185,50 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
 
 
 def _show_members(status: Status, silent: Container[str], page: Page) -> None:
+    """Print a table of all nodes, and then the problems of the peers.
+
+    :param silent: the IDs of the peers that this node does not reach.
+    """
     rows: list[Row] = [["NODE", "STATE", "VOTES", "LAST ACK", "HOLDS"]]
     problems: list[tuple[str, str]] = []
     systems = {name for member in status["members"].values() for name in member["systems"]}
     for id, member in status["members"].items():
-        me = id == status["id"]
-        state = member["state"]
+        is_me = id == status["id"]
         votes = member["votes"]
-        # The claims of an absent node are stale.
-        stale = "was: " if id in silent or state in ("down", "left") else ""
-        style = STYLES.get(state, "")
-        if id in silent and state == "alive":
-            # Without a quorum an unreachable node is never declared down.
-            state = "UNREACHABLE"
-            style = "bold red"
-        # A peer has no status until its first packet arrives.
-        lifecycle = member["status"] or ("" if id in silent else "never seen")
-        label = _label(state)
-        if lifecycle not in ("", "active", state):
-            label = f"{label}, {_label(lifecycle)}"
+        has_stale_claims = id in silent or member["state"] in ("down", "left")
+        lead = "was: " if has_stale_claims else ""
         rows.append(
             [
-                f"{id} (me)" if me else id,
-                Cell(label, style),
+                f"{id} (me)" if is_me else id,
+                _member_state(member, is_silent=id in silent),
                 f"{len(votes)} of {status['quorum']}: {_voter_names(votes)}" if votes else "-",
-                "-" if me else _ago(member["last_ack"]),
-                listing(_claims(member["systems"], named=len(systems) > 1), stale),
+                "-" if is_me else _ago(member["last_ack"]),
+                listing(_claims(member["systems"], named=len(systems) > 1), lead),
             ]
         )
-        if not me:
+        if not is_me:
             problems += [(id, problem) for problem in _member_problems(member)]
     page.table(rows)
     for id, problem in problems:
         page.paragraph(Cell(f"{id}:", "yellow"), problem)
     page.line()
+
+
+def _member_state(member: Mapping[str, Any], *, is_silent: bool) -> Cell:
+    """Return a member's state by the failure detector, plus its own status if that says more."""
+    state = member["state"]
+    style = STYLES.get(state, "")
+    if is_silent and state == "alive":
+        # Without a quorum an unreachable node is never declared down.
+        state = "UNREACHABLE"
+        style = "bold red"
+    lifecycle = member["status"]
+    if not lifecycle:  # a peer has no status until its first packet arrives
+        lifecycle = "" if is_silent else "never seen"
+    label = _label(state)
+    if lifecycle not in ("", "active", state):
+        label = f"{label}, {_label(lifecycle)}"
+    return Cell(label, style)
 
 
 def _label(value: str) -> str:
@@ -230,6 +245,10 @@ def _voter_names(votes: list[str]) -> str:
 
 
 def _claims(systems: Mapping[str, Any], *, named: bool) -> list[str]:
+    """Describe each of a member's claims, with its phase unless it is simply held.
+
+    :param named: whether to put the system's name before each data point.
+    """
     claims = []
     for name, system in systems.items():
         phases = dict.fromkeys(system["held"], "held") | system["claims"]
@@ -247,13 +266,13 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     problems = []
     if member["config"] == "differs":
         problems.append("runs a different configuration")
-    out = [
+    ineligible = [
         f"{name} ({_standing(system['standing'], member['status'])})"
         for name, system in member["systems"].items()
         if not system["eligible"] and system["standing"] != "standby"
     ]
-    if out:
-        problems.append(f"not eligible for {', '.join(out)}")
+    if ineligible:
+        problems.append(f"not eligible for {', '.join(ineligible)}")
     if member.get("paused"):
         problems.append("paused")
     problems += [
@@ -265,68 +284,91 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
 
 
 def _show_systems(status: Status, page: Page) -> None:
-    if not status["systems"]:
-        page.line("This node is an arbiter: it votes but has no systems.")
-    else:
+    """Print a table of this node's systems, and then what needs attention in each."""
+    if status["systems"]:
         rows: list[Row] = [["SYSTEM", "TYPE", "WANTED", "HELD", "FAILED", "WAITING"]]
-        for name, system in status["systems"].items():
-            failed = len(system["failed"])
-            differs = set(system["wanted"]) != set(system["held"]) or not system["held"]
-            rows.append(
-                [
-                    name,
-                    system["type"],
-                    listing(system["wanted"]) if differs else "as held",
-                    listing(system["held"]),
-                    Cell(str(failed), "bold red" if failed else ""),
-                    str(len(system["waiting"])),
-                ]
-            )
+        rows += [_system_row(name, system) for name, system in status["systems"].items()]
         page.table(rows)
+    else:
+        page.line("This node is an arbiter: it votes but has no systems.")
     if status.get("drained"):
         page.line("This node is drained until 'flip undrain', also for systems that are added.")
     for name, system in status["systems"].items():
         if (left := system.get("paused")) is not None:
             text = f"health results are frozen for another {lasted(left)}, or until 'flip resume'"
             page.paragraph(Cell(f"{name}: PAUSED:", "yellow"), text)
-        if roles := _roles(status, name):
-            page.paragraph(Cell(f"{name} follows the primary:"), roles)
-        if system["standing"] == "standby":
-            page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
-        elif roles and system["standing"] == "unknown":  # an owner keeps serving
-            page.paragraph(Cell(f"{name}: ROLE UNKNOWN:", "bold red"), system["ineligible"] or "")
-        elif system["ineligible"]:
-            standing = _standing(system["standing"], status["status"])
-            lead = f"{name}: {standing.upper()}, NOT ELIGIBLE:"
-            page.paragraph(Cell(lead, "bold red"), system["ineligible"])
+        _show_eligibility(status, name, page)
         for check in checks_of(system):
-            if check["reason"] and check.get("role"):
-                page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
-            elif check["reason"]:
-                penalty = demotion(check)
-                effect = "unhealthy" if penalty is None else f"penalty {penalty}"
-                health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
-                if (left := check.get("changes_in")) is not None:
-                    health += f", {'fails' if check['fit'] else 'passes'} in {lasted(left)}"
-                page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
-        for word, style, points in (
-            ("failed", "red", system["failed"]),
-            ("waiting", "yellow", system["waiting"]),
-        ):
-            reasons = list(points.items())
-            for datum, reason in reasons[:MOST_LINES]:
-                page.paragraph(Cell(f"{name} {datum} {word}:", style), reason)
-            if len(reasons) > MOST_LINES:
-                page.line(f"{name}: {len(reasons) - MOST_LINES} more {word}; --json shows all")
+            _show_check(name, check, page)
+        _show_reasons(name, system["failed"], page, state="failed", style="red")
+        _show_reasons(name, system["waiting"], page, state="waiting", style="yellow")
+
+
+def _system_row(name: str, system: Mapping[str, Any]) -> Row:
+    failed = len(system["failed"])
+    holds_wanted = set(system["wanted"]) == set(system["held"])
+    return [
+        name,
+        system["type"],
+        "as held" if holds_wanted and system["held"] else listing(system["wanted"]),
+        listing(system["held"]),
+        Cell(str(failed), "bold red" if failed else ""),
+        str(len(system["waiting"])),
+    ]
+
+
+def _show_eligibility(status: Status, name: str, page: Page) -> None:
+    """Print the roles of a system's servers, and why this node is not eligible for it."""
+    system = status["systems"][name]
+    roles = _roles(status, name)
+    if roles:
+        page.paragraph(Cell(f"{name} follows the primary:"), roles)
+    if system["standing"] == "standby":
+        page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
+    elif roles and system["standing"] == "unknown":  # an owner keeps serving
+        page.paragraph(Cell(f"{name}: ROLE UNKNOWN:", "bold red"), system["ineligible"] or "")
+    elif system["ineligible"]:
+        standing = _standing(system["standing"], status["status"])
+        lead = f"{name}: {standing.upper()}, NOT ELIGIBLE:"
+        page.paragraph(Cell(lead, "bold red"), system["ineligible"])
+
+
+def _show_check(name: str, check: Any, page: Page) -> None:
+    """Print why a check of the system `name` has failed, and the effect; nothing if it has not."""
+    if not check["reason"]:
+        return
+    if check.get("role"):
+        page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
+        return
+    penalty = demotion(check)
+    effect = "unhealthy" if penalty is None else f"penalty {penalty}"
+    health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
+    if (left := check.get("changes_in")) is not None:
+        change = "fails" if check["fit"] else "passes"
+        health += f", {change} in {lasted(left)}"
+    page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
+
+
+def _show_reasons(
+    name: str, reasons: Mapping[str, str], page: Page, *, state: str, style: str
+) -> None:
+    """Print why data points of the system `name` are in `state`, given the reason of each."""
+    for datum, reason in list(reasons.items())[:MOST_LINES]:
+        page.paragraph(Cell(f"{name} {datum} {state}:", style), reason)
+    if len(reasons) > MOST_LINES:
+        page.line(f"{name}: {len(reasons) - MOST_LINES} more {state}; --json shows all")
 
 
 def _roles(status: Status, system: str) -> str:
     """Describe the last reported role of each server; empty without a role check."""
-    return ", ".join(
-        f"{id} {'was' if member['state'] in ('down', 'left') else 'is'} {role}"
-        for id, member in status["members"].items()
-        if system in member["systems"] and (role := member["systems"][system].get("role"))
-    )
+    descriptions = []
+    for id, member in status["members"].items():
+        if system not in member["systems"]:
+            continue
+        if role := member["systems"][system].get("role"):
+            verb = "was" if member["state"] in ("down", "left") else "is"
+            descriptions.append(f"{id} {verb} {role}")
+    return ", ".join(descriptions)
 
 
 def show_addresses(status: Mapping[str, Any], page: Page) -> None:
@@ -338,12 +380,16 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
         managed = system["addresses"]
         if not managed:
             continue
-        here = [one for one in managed.values() if one["interface"] is not None]
-        if here:
-            interfaces = ", ".join(sorted({one["interface"] for one in here}))
-            left = [one["left"] for one in here if one["left"] is not None]
-            lease = f"; if flip dies, the kernel removes them in {min(left):.1f} s" if left else ""
-            points = quantity(len(here), "data point")
+        assigned = [entry for entry in managed.values() if entry["interface"] is not None]
+        if assigned:
+            interfaces = ", ".join(sorted({entry["interface"] for entry in assigned}))
+            lifetimes = [entry["left"] for entry in assigned if entry["left"] is not None]
+            lease = (
+                f"; if flip dies, the kernel removes them in {min(lifetimes):.1f} s"
+                if lifetimes
+                else ""
+            )
+            points = quantity(len(assigned), "data point")
             text = f"addresses of {points} are on {interfaces}{lease}"
             page.paragraph(Cell(f"{name}:"), text)
         _show_verified(name, managed, page)
@@ -356,7 +402,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
 
 
 def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
-    ages = {ip: age for one in managed.values() for ip, age in one.get("verified", {}).items()}
+    ages = {ip: age for entry in managed.values() for ip, age in entry.get("verified", {}).items()}
     if ages:
         from flip.abbreviation import few
 
@@ -366,19 +412,19 @@ def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
 
 def _show_address_problems(name: str, managed: Mapping[str, Any], page: Page) -> None:
     problems = [
-        (datum, f"address conflict with {one['conflict']}")
-        for datum, one in managed.items()
-        if one["conflict"] is not None
+        (datum, f"address conflict with {entry['conflict']}")
+        for datum, entry in managed.items()
+        if entry["conflict"] is not None
     ]
     problems += [
-        (datum, f"missing: {', '.join(one['missing'])}")
-        for datum, one in managed.items()
-        if one["missing"]
+        (datum, f"missing: {', '.join(entry['missing'])}")
+        for datum, entry in managed.items()
+        if entry["missing"]
     ]
     problems += [
-        (datum, f"peers get no answer for {', '.join(one['unanswered'])}")
-        for datum, one in managed.items()
-        if one.get("unanswered")
+        (datum, f"peers get no answer for {', '.join(entry['unanswered'])}")
+        for datum, entry in managed.items()
+        if entry.get("unanswered")
     ]
     for datum, problem in problems[:MOST_LINES]:
         page.paragraph(Cell(f"{name} {datum}:", "red"), problem)
@@ -394,11 +440,9 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
         points = quantity(guard["armed"], "data point")
         page.line(f"The lease watchdog ({state}) protects {points}.")
         if device := guard.get("device"):
-            state = "UNUSABLE" if any(device["systems"].values()) else "not armed"
-            state = "armed" if device["armed"] else state
             timeout = f" (timeout {device['timeout']} s)" if device["timeout"] else ""
             name = " ".join(filter(None, ("The watchdog device", device["path"])))
-            page.line(f"{name}{timeout} is {state}.")
+            page.line(f"{name}{timeout} is {_device_state(device)}.")
     for name, system in status["systems"].items():
         if system["grants"] is not None:
             _show_leases(name, system["grants"], page)
@@ -407,6 +451,12 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
         _show_granted(name, points, page)
     if voting["granted"]:
         page.line()
+
+
+def _device_state(device: Mapping[str, Any]) -> str:
+    if device["armed"]:
+        return "armed"
+    return "UNUSABLE" if any(device["systems"].values()) else "not armed"
 
 
 def _show_leases(name: str, grants: Mapping[str, Any], page: Page) -> None:
@@ -422,13 +472,13 @@ def _show_leases(name: str, grants: Mapping[str, Any], page: Page) -> None:
     rows: list[Row] = [["DATA POINT", "GRANTED BY", "LEASE LEFT", "RELEASE"]]
     for datum, point in points[:MOST_POINTS]:
         granted = ", ".join(point["granted"]) or "none"
-        rows.append([datum, granted, _left(point["left"]), _release_time(point)])
+        rows.append([datum, granted, _lease_left(point["left"]), _release_time(point)])
     page.table(rows)
-    _more(len(points), page)
+    _show_omitted_count(len(points), page)
     page.line()
 
 
-def _left(seconds: float | None) -> str:
+def _lease_left(seconds: float | None) -> str:
     if seconds is None:
         return "-"
     return lasted(seconds) if seconds > 0 else "EXPIRED"
@@ -450,10 +500,10 @@ def _show_granted(name: str, points: Mapping[str, Any], page: Page) -> None:
     for datum, grant in list(points.items())[:MOST_POINTS]:
         rows.append([datum, grant["to"], lasted(grant["kept"])])
     page.table(rows)
-    _more(len(points), page)
+    _show_omitted_count(len(points), page)
 
 
-def _more(count: int, page: Page) -> None:
+def _show_omitted_count(count: int, page: Page) -> None:
     if count > MOST_POINTS:
         page.line(f"{count - MOST_POINTS} more; --json shows all")
 
@@ -471,14 +521,14 @@ def show_owners(answer: Mapping[str, Any], page: Page) -> None:
     """Print a `where` response: details for a single data point, or a table for several."""
     points = answer["points"]
     if len(points) == 1:
-        _show_one(points[0], page, in_touch=answer["in_touch"])
+        _show_point(points[0], page, in_touch=answer["in_touch"])
     elif points:
-        _show_all(points, answer["more"], page)
+        _show_points(points, answer["more"], page)
     elif answer.get("known"):
         page.line("no data points")
 
 
-def _show_one(point: Point, page: Page, *, in_touch: bool) -> None:
+def _show_point(point: Point, page: Page, *, in_touch: bool) -> None:
     name = Cell(f"{point['datum']} ({point['system']})", "bold")
     arrival = point["since"]
     next_owner = point["next"]
@@ -512,7 +562,7 @@ def _servers(point: Point) -> Cell:
     return Cell(", ".join(owners), "red" if point["unreached"] else "green")
 
 
-def _show_all(points: list[Point], more: int, page: Page) -> None:
+def _show_points(points: list[Point], more: int, page: Page) -> None:
     rows: list[Row] = [["DATA POINT", "SYSTEM", "OWNER"]]
     for point in points:
         servers = _servers(point) if point["servers"] else Cell("NONE", "bold red")

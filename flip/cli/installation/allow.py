@@ -1,4 +1,8 @@
-"""``flip allow``: let flip's service control units, open the watchdog and change users."""
+"""``flip allow``: let flip's service control units, open the watchdog and change users.
+
+The service runs as an unprivileged user in a sandbox. `flip.units.permissions` generates the
+polkit, udev and systemd files that grant it more; this command decides what they contain.
+"""
 
 from __future__ import annotations
 
@@ -66,19 +70,19 @@ def run(args: argparse.Namespace) -> int:
             return invalid("allow", f"{shown(name)}: {expected}")
     if os.geteuid() != 0:
         raise NotAllowed("Only root can change what the service may do; use sudo.")
-    adding = bool(args.units or args.watchdog) or args.script_users is not None
-    reads = not adding or (args.script_users is False and os.path.exists(args.config))
-    configs = or_exit(lambda: _local_configs(args.config, args.id)) if reads else []
+    # With options, only these permissions change. Without, the configuration determines them all.
+    is_explicit = bool(args.units or args.watchdog) or args.script_users is not None
+    revokes_users = args.script_users is False
+    configs: list[Config] = []
+    if not is_explicit or (revokes_users and os.path.exists(args.config)):
+        configs = or_exit(lambda: _local_configs(args.config, args.id))
     with_users = _systems_with_users(configs)
-    if with_users and args.script_users is False:
+    if with_users and revokes_users:
         raise NotAllowed(f"The system {with_users[0]} still sets 'user'; remove that first.")
-    systems = [one.systems[name] for one in configs for name in one.me.systems if not adding]
-    device = None
-    if args.watchdog or any(one.fence for one in systems):
-        device = or_exit(lambda: device_of(args.config))
-    units = [*args.units, *(unit for one in systems for unit in one.units)]
+    units, needs_device = (args.units, args.watchdog) if is_explicit else _needed_by(configs)
+    device = or_exit(lambda: device_of(args.config)) if needs_device else None
     after = allow(
-        units, device, print, keep=adding, dry_run=args.dry_run, script_users=args.script_users
+        units, device, print, keep=is_explicit, dry_run=args.dry_run, script_users=args.script_users
     )
     if with_users and not after.script_users:  # a change of the configuration never grants it
         raise NotAllowed(
@@ -88,10 +92,17 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
+def _needed_by(configs: Iterable[Config]) -> tuple[list[str], bool]:
+    """Return the units that these nodes control, and whether one needs the watchdog device."""
+    systems = [config.systems[name] for config in configs for name in config.me.systems]
+    units = [unit for system in systems for unit in system.units]
+    return units, any(system.fence for system in systems)
+
+
 def _systems_with_users(configs: Iterable[Config]) -> list[str]:
     from flip.programs.hooks import script_users
 
-    served = ((one.systems[name], one.id) for one in configs for name in one.me.systems)
+    served = ((config.systems[name], config.id) for config in configs for name in config.me.systems)
     return [system.name for system, id in served if script_users(system, id)]
 
 
@@ -123,12 +134,12 @@ def _local_configs(path: str, id: str | None) -> list[Config]:
 
     document = read_document(path)
     servers = document.value.get("servers")
-    first = next(iter(servers), None) if isinstance(servers, dict) else None
+    first_id = next(iter(servers), None) if isinstance(servers, dict) else None
     cluster = from_document(
-        path, document, id or document.value.get("id") or first, needs_socket=False
+        path, document, id or document.value.get("id") or first_id, needs_socket=False
     )
-    local = [one.id for one in cluster.servers.values() if is_local(one.ip)]
-    ids: Iterable[str | None] = [id] if id or not local else local
+    local_ids = [server.id for server in cluster.servers.values() if is_local(server.ip)]
+    ids: Iterable[str | None] = [id] if id or not local_ids else local_ids
     configs = [from_document(path, document, node, needs_socket=False) for node in ids]
     return [*configs, *local_configs(path, document.value)]
 
@@ -144,6 +155,8 @@ def allow(
 ) -> Permissions:
     """Install the permissions, report each change, and return them.
 
+    :param device: the path of the watchdog device to allow, if any.
+    :param say: prints a line for the operator.
     :param keep: whether the existing permissions for units and the device remain.
     :param script_users: None leaves this permission as it is.
     :raises NotAllowed: some are not in effect; the others are.
@@ -160,7 +173,9 @@ def allow(
         raise NotAllowed(f"{ROOT / permissions.POLKIT_RULE}: {error}. Delete it.") from error
     verbs, problems = resolution.resolve(systemd, units)
     unlisted = before.units.keys() - verbs.keys()
-    for name in before.units if keep else resolution.running(systemd, unlisted):
+    retained = before.units if keep else resolution.running(systemd, unlisted)
+    for name in retained:
+        # Of the old and the new list of permitted verbs, the longer one allows more.
         verbs[name] = max(verbs.get(name, ()), before.units[name], key=len)
         if not keep:
             say(f"  {name} stays allowed while it runs; repeat 'flip allow' after it has stopped")
@@ -182,22 +197,35 @@ def allow(
     if not dry_run:
         _install(before, after, user, unordered)
         problems += _ineffective(systemd, after)
-        if (after.device, after.script_users) != (before.device, before.script_users):
-            for name in resolution.running(systemd, permissions.SERVICES):
-                pattern = name.removesuffix(".service").replace("flip@", "'flip@*'")
-                say(f"The sandbox changes at the next start; run: systemctl restart {pattern}")
+        _advise_restart(systemd, before, after, say)
     if problems:
         raise NotAllowed("; ".join(problems) + ".")
     return after
 
 
+def _advise_restart(
+    systemd: Systemd, before: Permissions, after: Permissions, say: Callable[[str], None]
+) -> None:
+    """Name the running services that must restart, if the permissions change their sandbox."""
+    from flip.units import permissions, resolution
+
+    if (after.device, after.script_users) == (before.device, before.script_users):
+        return
+    for name in resolution.running(systemd, permissions.SERVICES):
+        pattern = name.removesuffix(".service").replace("flip@", "'flip@*'")
+        say(f"The sandbox changes at the next start; run: systemctl restart {pattern}")
+
+
 def _changes(before: Permissions, after: Permissions) -> Iterator[str]:
-    old, new = (dict(_described(one)) for one in (before, after))
+    """Yield a line for each permission that is removed ("-") or added ("+")."""
+    old = dict(_described(before))
+    new = dict(_described(after))
     yield from (f"- {old[name]}" for name in sorted(old) if old[name] != new.get(name))
     yield from (f"+ {new[name]}" for name in sorted(new) if new[name] != old.get(name))
 
 
 def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
+    """Yield the name and the description of each permission."""
     for name, verbs in permissions.units.items():
         action = "start and stop" if "start" in verbs else "stop"
         yield name, f"{action} {'every instance of ' if '@.' in name else ''}{name}"
@@ -208,6 +236,10 @@ def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
 
 
 def _install(before: Permissions, after: Permissions, user: str, unordered: frozenset[str]) -> None:
+    """Write the permission files, give the watchdog device to `user`, and reload systemd.
+
+    :param unordered: the units that start after flip, and so cannot be ordered before it.
+    """
     from flip.units import permissions
 
     umask = os.umask(0o022)

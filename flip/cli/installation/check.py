@@ -1,4 +1,8 @@
-"""``flip check``: validate a configuration before starting a node with it."""
+"""``flip check``: validate a configuration before starting a node with it.
+
+The `_validate_*` functions raise `ConfigError` for what makes the file invalid. Everything else is
+a warning, which does not affect the exit status.
+"""
 
 from __future__ import annotations
 
@@ -74,25 +78,28 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _purpose(config: Config) -> str:
+    """Describe the node that a valid file configures."""
     if config.joining:
         from flip.log import few
 
         others = few([id for id in config.servers if id != config.id])
         return f"joining: node {config.id} fetches the cluster configuration from {others}"
-    own = len(config.me.systems)
-    all = len(config.systems)
+    served = len(config.me.systems)
+    configured = len(config.systems)
     return (
-        f"node {config.id}: {portion(own, all, 'system')},"
+        f"node {config.id}: {portion(served, configured, 'system')},"
         f" quorum {config.quorum} of {len(config.servers)}, digest {config.digest.hex()}"
     )
 
 
 def _warnings(config: Config, *, valid: bool) -> list[Problem]:
-    found = [*config.warnings, *(one.problem for one in _host_warnings(config))]
-    return [*found, *_service_warnings(config, found)] if valid else found
+    """Return all warnings; only a `valid` file is also tested as the service would run it."""
+    warnings = [*config.warnings, *(issue.problem for issue in _host_warnings(config))]
+    return [*warnings, *_service_warnings(config, warnings)] if valid else warnings
 
 
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
+    """Yield a warning for each thing that this host lacks to run the node."""
     address = config.bind or config.me.ip
     try:
         with socket.socket(AF_INET6 if ":" in address else AF_INET) as probe:
@@ -122,7 +129,7 @@ def _validate_tables(config: Config) -> None:
     """
     from flip.kernel.fib.table_names import table_number
 
-    if problems := tuple(one.problem for one in unknown_tables(config, table_number)):
+    if problems := tuple(issue.problem for issue in unknown_tables(config, table_number)):
         raise ConfigError(str(config.path), problems)
 
 
@@ -131,8 +138,8 @@ def _validate_units(config: Config) -> None:
 
     :raises ConfigError: one is missing, masked or invalid.
     """
-    found = unit_faults(config, Systemd(), permissions=False)
-    if problems := tuple(issue.problem for issue, fault in found if fault.absent):
+    faults = unit_faults(config, Systemd(), permissions=False)
+    if problems := tuple(issue.problem for issue, fault in faults if fault.absent):
         raise ConfigError(str(config.path), problems)
 
 
@@ -151,16 +158,23 @@ def _validate_start(path: str, config: Config) -> None:
     try:
         state = stored(path, config.state_dir, str)
     except ConfigError:
-        return  # says nothing about the file
-    me = layout(decode(state.document).file).servers.get(config.id) if state.number else None
-    if me is None or (me.ip, me.port) != (config.me.ip, config.me.port):
-        return
+        return  # unreadable state says nothing about the file
+    if not state.number:
+        return  # the node has no revision
+    stored_server = layout(decode(state.document).file).servers.get(config.id)
+    if stored_server is None or (stored_server.ip, stored_server.port) != (
+        config.me.ip,
+        config.me.port,
+    ):
+        return  # the state may be that of a different cluster
     host = LocalHost(path)
     try:
         starting(host, host.read(), config.id, state)
     except ConfigError as error:
         context = f"with revision {state.number}, which {config.id} would start from"
-        problems = (Problem(one.place, f"{context}: {one.message}") for one in error.problems)
+        problems = (
+            Problem(problem.place, f"{context}: {problem.message}") for problem in error.problems
+        )
         raise ConfigError(error.path, tuple(problems)) from None
 
 
@@ -173,13 +187,13 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     if with_units(config):
         with suppress(SystemdUnavailable):  # the survey reports it
             systemd = systemd.as_service()
-    found = unit_faults(config, systemd, permissions=True)
-    yield from (issue for issue, fault in found if not fault.absent)
+    faults = unit_faults(config, systemd, permissions=True)
+    yield from (issue for issue, fault in faults if not fault.absent)
     for name, text in hazards(Systemd(), with_units(config)):
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
 
 
-def _service_warnings(config: Config, known: Collection[Problem]) -> Iterator[Problem]:
+def _service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[Problem]:
     """Yield what else the installed service would find, if it uses this file. Needs root."""
     from flip.units.rehearsal import rehearse, service_of
 
@@ -192,16 +206,17 @@ def _service_warnings(config: Config, known: Collection[Problem]) -> Iterator[Pr
     if unit is None:
         return
     try:
-        found = rehearse(unit, config.path, config.id if "@" in unit else None)
+        rehearsal = rehearse(unit, config.path, config.id if "@" in unit else None)
     except SystemdUnavailable as error:
         yield Problem("", f"cannot be tested as {unit}: {error.details}")
         return
-    inside = f"in {unit} (user {found.user})"
-    for problem in found.problems:
-        if problem not in known:
-            yield Problem(problem.place, f"{inside}: {problem.message}")
-    for system, name, reason in found.failures:
-        message = f"{inside}, the check{f' {name}' if name else ''} fails: {reason}"
+    context = f"in {unit} (user {rehearsal.user})"
+    for problem in rehearsal.problems:
+        if problem not in reported:
+            yield Problem(problem.place, f"{context}: {problem.message}")
+    for system, name, reason in rehearsal.failures:
+        check = f"check {name}" if name else "check"
+        message = f"{context}, the {check} fails: {reason}"
         yield ValidationIssue(("cluster", "system", system, "check"), message).problem
 
 
@@ -212,12 +227,14 @@ def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
 
     for name in config.me.systems:
         system = config.systems[name]
+        if system.alive != "ip_up":
+            continue
         configs = [point.config for point in system.special.values()]
-        if len(configs) < len(system.data):
+        if len(configs) < len(system.data):  # the other data points use the system's config
             configs.append(system.config)
-        for one in configs if system.alive == "ip_up" else ():
+        for hook_config in configs:
             try:
-                read_interface(json.dumps(dict(one)))
+                read_interface(json.dumps(dict(hook_config)))
             except HookError as failure:
                 where = ("cluster", "system", name, "config")
                 yield ValidationIssue(where, f"ip_up will fail: {failure}")
@@ -257,9 +274,9 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
             yield ValidationIssue(("cluster", "system", name, "config", "interface"), message)
         if sets_addresses(system):
             yield from _unmanaged_addresses(system)
-    for one in rejections(host, config, config, [system for system, _ in detected.values()]):
-        message = f"this host cannot serve {few(one.data)}: {one.reason}"
-        yield ValidationIssue(("cluster", "system", one.system, "data"), message)
+    for rejection in rejections(host, config, config, [system for system, _ in detected.values()]):
+        message = f"this host cannot serve {few(rejection.data)}: {rejection.reason}"
+        yield ValidationIssue(("cluster", "system", rejection.system, "data"), message)
 
 
 def _unmanaged_addresses(system: System) -> Iterator[ValidationIssue]:
@@ -273,8 +290,10 @@ def _unmanaged_addresses(system: System) -> Iterator[ValidationIssue]:
     except AddressError:
         return  # the node reports this error when it starts
     if unmanaged:
-        named = dict(data_of(system))
-        identical = {one for one in unmanaged if is_identical(one, named[one.ip])}
+        configured = dict(data_of(system))
+        identical = {
+            address for address in unmanaged if is_identical(address, configured[address.ip])
+        }
         daemon = next(filter(runs_here, PROGRAMS), None)
         message = unmanaged_warning(unmanaged, identical=identical, daemon=daemon)
         yield ValidationIssue(("cluster", "system", system.name, "data"), message)
@@ -286,10 +305,12 @@ def _exposed_routes(config: Config) -> list[ValidationIssue]:
 
     systems = [config.systems[name] for name in config.me.systems]
     try:
-        found = list(exposed_routes(systems)) if any(one.provider for one in systems) else []
+        exposed = (
+            list(exposed_routes(systems)) if any(system.provider for system in systems) else []
+        )
     except AddressError:
         return []  # the node reports this error when it starts
-    return [ValidationIssue(("cluster", "system", name), text) for name, text in found]
+    return [ValidationIssue(("cluster", "system", name), text) for name, text in exposed]
 
 
 def _print_warnings(warnings: list[Problem], page: Page) -> None:
@@ -318,12 +339,12 @@ def _print_json(
             "control": str(config.control),
             "hooks": {
                 system: {
-                    event: [] if hook.units else list(hook.argv) for event, hook in pair.items()
+                    event: [] if hook.units else list(hook.argv) for event, hook in by_event.items()
                 }
-                for system, pair in hooks.items()
+                for system, by_event in hooks.items()
             },
             "units": {name: config.systems[name].units for name in config.me.systems},
-            "warnings": [_described(one) for one in _warnings(config, valid=not problems)],
+            "warnings": [_described(warning) for warning in _warnings(config, valid=not problems)],
         }
     print(json.dumps(answer, indent=2))
 

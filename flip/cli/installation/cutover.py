@@ -1,4 +1,8 @@
-"""``flip cutover``: replace keepalived or vippy with flip, or the reverse, without an outage."""
+"""``flip cutover``: replace keepalived or vippy with flip, or the reverse, without an outage.
+
+This module reads the options and reports the result; `flip.cutover` has the checks and the
+procedure. `config` is this node's file, and `cluster` is the same with the committed placement.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +28,18 @@ from flip.errors import (
 from flip.plurals import portion
 
 if TYPE_CHECKING:
+    from flip.config import Config
     from flip.cutover.daemons import ManagedDaemon
+    from flip.cutover.peers import CutoverPeers
+    from flip.cutover.preflight import CutoverScope
+    from flip.cutover.procedure import Cutover
 
 OTHERS = ("keepalived", "vippy")
 TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
-REFUSED, NOT_ROLLED_BACK, NOT_ENABLED = 1, 3, 4  # exit statuses
+# Exit statuses.
+REFUSED = 1
+NOT_ROLLED_BACK = 3
+NOT_ENABLED = 4
 INTERRUPTING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGTSTP)
 
 
@@ -112,48 +123,33 @@ def _positive(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     from flip.cutover.checklist import Checklist
-    from flip.cutover.daemons import FlipDaemon, ManagedDaemon, unit_started_by
     from flip.cutover.host import LinuxHost
-    from flip.cutover.peers import CutoverPeers, CutoverState
     from flip.cutover.preflight import CutoverScope
     from flip.cutover.procedure import Cutover, vet
-    from flip.units.rehearsal import service_of
 
     if sys.platform != "linux" or os.geteuid() != 0:
         raise CutoverFailed("It needs root on Linux. Run it with sudo.")
     config = load_config(args)
-    args.file_only = False
+    args.file_only = False  # `load_placed` reads this option, which this command does not have
     cluster = or_exit(lambda: load_placed(args)).config
     scope = CutoverScope(cluster, config.id, args.without)
-    unit = args.unit or unit_started_by(args.start_flip or ())
-    by_unit = bool(unit) or args.start_flip is None
-    if not unit and not (args.start_flip and args.stop_flip):
-        with suppress(SystemdUnavailable):  # the checks report that, with the remedy
-            unit = (service_of(config.path, config.id) or "").removesuffix(".service")
-    spared = {name: one.units for name, one in cluster.systems.items() if not one.exclusive}
-    node = FlipDaemon(config.control, args.start_flip, args.stop_flip, unit, spared)
-    other = ManagedDaemon(args.old or args.new, args.start_other, args.stop_other)
-    old, new = (other, node) if args.old else (node, other)
+    unit, starts_by_unit = _flip_unit(args, config)
+    old, new = _daemons(args, config, cluster, unit)
     addresses = scope.present()
     plan = f"{old.name} to {new.name} on {', '.join(scope.hosts)}, digest {cluster.digest.hex()}"
-    port = args.port or min(65535, max(server.port for server in cluster.servers.values()) + 1)
-    peers = CutoverPeers(
-        CutoverState(config.id, plan, bool(addresses)),
-        (config.bind or config.me.ip, port),
-        {id: cluster.servers[id].ip for id in scope.hosts if id != config.id},
-        config.keys,
-    )
+    peers = _peers(config, cluster, scope, plan, port=args.port, has_vips=bool(addresses))
     count = portion(len(addresses), len(scope.vips), "VIP")
     finished = new.is_running() and not old.is_running()
     checklist = Checklist(config, scope, old, new, addresses, _report)
 
     def check() -> bool:
+        """Check this host; return whether flip must acquire its VIPs before standbys start."""
         if finished:
             checklist.check_finished()
             return False
         return checklist.check(
             omits=bool(args.without),
-            by_unit=by_unit,
+            by_unit=starts_by_unit,
             run_scripts=args.run_scripts,
             unprivileged=args.unprivileged_scripts,
         )
@@ -161,9 +157,11 @@ def run(args: argparse.Namespace) -> int:
     with closing(peers.sock):
         host = LinuxHost(peers.sock)
         try:
-            first = check() if args.check else vet(check, peers, host, time.monotonic, _refused)
+            acquires_first = (
+                check() if args.check else vet(check, peers, host, time.monotonic, _refused)
+            )
         except FlipError as error:
-            if args.check:
+            if args.check:  # otherwise, `vet` has printed it
                 _refused(error)
             return BAD_CONFIGURATION if isinstance(error, ConfigError) else REFUSED
         if finished:
@@ -178,14 +176,13 @@ def run(args: argparse.Namespace) -> int:
             old,
             new,
             addresses,
-            first=first,
+            first=acquires_first,
             timeout=args.timeout,
             say=_report,
             confirm=checklist.confirm,
             host=host,
         )
-        for number in INTERRUPTING:
-            signal.signal(number, lambda *_: setattr(cutover, "interrupted", True))
+        _roll_back_on_signals(cutover)
         try:
             cutover.run()
         except RollbackFailed as error:
@@ -193,6 +190,69 @@ def run(args: argparse.Namespace) -> int:
             return NOT_ROLLED_BACK
     _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {count} here.")
     return _set_boot(old, new)
+
+
+def _flip_unit(args: argparse.Namespace, config: Config) -> tuple[str | None, bool]:
+    """Return the name of flip's systemd unit if it is known, and whether systemd starts flip."""
+    from flip.cutover.daemons import unit_started_by
+    from flip.units.rehearsal import service_of
+
+    unit = args.unit or unit_started_by(args.start_flip or ())
+    starts_by_unit = bool(unit) or args.start_flip is None
+    has_both_commands = args.start_flip and args.stop_flip
+    if not unit and not has_both_commands:
+        with suppress(SystemdUnavailable):  # the checks report that, with the remedy
+            unit = (service_of(config.path, config.id) or "").removesuffix(".service")
+    return unit, starts_by_unit
+
+
+def _daemons(
+    args: argparse.Namespace, config: Config, cluster: Config, unit: str | None
+) -> tuple[ManagedDaemon, ManagedDaemon]:
+    """Return the daemon to stop, and the one to start."""
+    from flip.cutover.daemons import FlipDaemon, ManagedDaemon
+
+    spared = {
+        name: system.units for name, system in cluster.systems.items() if not system.exclusive
+    }
+    node = FlipDaemon(config.control, args.start_flip, args.stop_flip, unit, spared)
+    other = ManagedDaemon(args.old or args.new, args.start_other, args.stop_other)
+    return (other, node) if args.old else (node, other)
+
+
+def _peers(
+    config: Config,
+    cluster: Config,
+    scope: CutoverScope,
+    plan: str,
+    *,
+    port: int | None,
+    has_vips: bool,
+) -> CutoverPeers:
+    """Open the socket through which this command meets those on the other hosts.
+
+    :param plan: a description of the cutover, which must be the same on all hosts.
+    :param port: None selects the port above the highest one of the servers.
+    """
+    from flip.cutover.peers import CutoverPeers, CutoverState
+
+    port = port or min(65535, max(server.port for server in cluster.servers.values()) + 1)
+    return CutoverPeers(
+        CutoverState(config.id, plan, has_vips),
+        (config.bind or config.me.ip, port),
+        {id: cluster.servers[id].ip for id in scope.hosts if id != config.id},
+        config.keys,
+    )
+
+
+def _roll_back_on_signals(cutover: Cutover) -> None:
+    """Make signals interrupt the cutover instead of ending or suspending this process."""
+
+    def interrupt(*_: object) -> None:
+        cutover.interrupted = True
+
+    for number in INTERRUPTING:
+        signal.signal(number, interrupt)
 
 
 def _refused(error: FlipError) -> None:

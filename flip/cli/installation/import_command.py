@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import shutil
 import sys
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
@@ -13,6 +13,11 @@ from flip.cli.installation import init
 from flip.cli.installation.keygen import new_key
 from flip.config import paths
 from flip.errors import UnusableOption
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from flip.cli.installation.import_settings import ImportedCluster
 
 REPORT = "import-report.txt"
 NARROWEST = 60  # columns of the report on a terminal
@@ -100,20 +105,30 @@ def run(args: argparse.Namespace) -> int:
     key = init.earlier_key(key_file, file, text) or new_key()
     files = {file: text, key_file: f"{key}\n", report_file: report.full(cluster.conversion)}
     init.write(cluster.config, files)
-    width = min(max(shutil.get_terminal_size().columns, NARROWEST), report.WIDTH)
-    print(report.summary(cluster.conversion, width), file=sys.stderr)
-    role = f"this host as node {cluster.here}" if cluster.here else "other hosts, not this one"
-    print(f"{file} and {KEY_FILE} configure {role}.", file=sys.stderr)
-    print(f"{report_file} repeats this, and accounts for every directive.", file=sys.stderr)
-    users = any(program.user for program in cluster.conversion.programs)
-    if args.script_users and not users:
+    _print_summary(cluster, file, report_file)
+    needs_script_users = any(program.user for program in cluster.conversion.programs)
+    if args.script_users and not needs_script_users:
         print("No script needs --script-users, so flip keeps its sandbox.", file=sys.stderr)
     if others := [id for id in cluster.settings["servers"] if id != cluster.here]:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         directory = args.directory if cluster.here else paths.SYSTEM_FILE.parent
-        line = init.command(directory, cluster.settings, key, cluster.comments, script_users=users)
+        line = init.command(
+            directory, cluster.settings, key, cluster.comments, script_users=needs_script_users
+        )
         print(line, flush=True)
     if cluster.here:
         init.allow_service(cluster.config)
     print(f"\n{init.CUTOVER_ADVICE}", file=sys.stderr)
     return 0
+
+
+def _print_summary(cluster: ImportedCluster, file: Path, report_file: Path) -> None:
+    """Print what was converted and written; standard output is kept for the command line."""
+    from flip.cli.installation.init_settings import KEY_FILE
+    from flip.importer import report
+
+    width = min(max(shutil.get_terminal_size().columns, NARROWEST), report.WIDTH)
+    print(report.summary(cluster.conversion, width), file=sys.stderr)
+    role = f"this host as node {cluster.here}" if cluster.here else "other hosts, not this one"
+    print(f"{file} and {KEY_FILE} configure {role}.", file=sys.stderr)
+    print(f"{report_file} repeats this, and accounts for every directive.", file=sys.stderr)

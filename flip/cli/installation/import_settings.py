@@ -1,4 +1,8 @@
-"""The validated settings of a new cluster, from the files and options of ``flip import``."""
+"""The validated settings of a new cluster, from the files and options of ``flip import``.
+
+`flip.importer` converts the files. This module adds the servers and the witness, and checks the
+result on this host. An `Obstacle` is a reason to refuse the import.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +72,9 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     conversion = CONVERTERS[_format(args.files)](args.files, options)
     if problem := options.witness_problem(len(conversion.nodes)):
         raise ImportRefused.at(None, problem)
-    if options.units and not any("units" in one.settings for one in conversion.systems.values()):
+    if options.units and not any(
+        "units" in system.settings for system in conversion.systems.values()
+    ):
         raise ImportRefused.at(
             None,
             "--units converts nothing: it needs notify scripts that this host can read, that start"
@@ -101,6 +107,7 @@ def _options(args: argparse.Namespace) -> ImportOptions:
 
 
 def _this_host(nodes: Mapping[str, str]) -> str | None:
+    """Return the ID of the node that this host is, if any; `nodes` has the address of each."""
     try:
         id = identify({id: {"ip": ip} for id, ip in nodes.items()})
     except UnidentifiedHost:
@@ -114,23 +121,26 @@ def _format(files: Sequence[str]) -> FileFormat:
     obstacles: list[Obstacle] = []
     for file in files:
         try:
-            found = importable_format(file)
+            file_format = importable_format(file)
         except ImportRefused as error:
             obstacles += error.obstacles
             continue
+        first = next(iter(formats.values()), file_format)
         if os.path.realpath(file) in formats:
             obstacles.append(Obstacle(Location(file), "is given twice; give each node's file once"))
-        elif (first := next(iter(formats.values()), found)) is not found:
-            problem = f"is for {found.value}, but the first file is for {first.value}"
+        elif first is not file_format:
+            problem = f"is for {file_format.value}, but the first file is for {first.value}"
             obstacles.append(Obstacle(Location(file), f"{problem}; import them separately"))
-        formats[os.path.realpath(file)] = found
+        formats[os.path.realpath(file)] = file_format
     if obstacles:
         raise ImportRefused(obstacles)
     return next(iter(formats.values()))
 
 
 def _settings(conversion: Conversion, options: ImportOptions, port: int) -> dict[str, Any]:
-    for id in options.arbiters.keys() & conversion.nodes.keys():
+    """Return the JSON value of the new configuration file."""
+    if duplicates := options.arbiters.keys() & conversion.nodes.keys():
+        id = next(iter(duplicates))
         raise UnusableOption(f"--arbiter {shown(id)} is also a node; each needs its own ID")
     servers: dict[str, dict[str, Any]] = {
         id: {"ip": ip, "port": port} for id, ip in {**conversion.nodes, **options.arbiters}.items()
@@ -148,12 +158,14 @@ def _settings(conversion: Conversion, options: ImportOptions, port: int) -> dict
 
 
 def _comments(conversion: Conversion) -> Comments:
+    """Return the comments of the new configuration file, by the path of their setting."""
     comments = dict(TOP_COMMENTS)
     for name, text in conversion.comments.items():
-        comments[name,] = text
+        comments[(name,)] = text
     lease = ("config", "kernel_lease")
     for number, (name, system) in enumerate(conversion.systems.items()):
-        explained = {} if number else {lease: SYSTEM_COMMENTS[lease]}
+        # Explain the kernel lease only in the first system.
+        explained = {lease: SYSTEM_COMMENTS[lease]} if number == 0 else {}
         for path, text in (explained | system.comments).items():
             comments["cluster", "system", name, *path] = text
     return comments
@@ -180,9 +192,13 @@ def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
     ]
     uses += ((server["ip"], f"node {id}") for id, server in settings["servers"].items())
     uses += ((ip, "the witness") for ip in settings.get("witness", {}).get("ping", ()))
-    first: dict[bytes, str] = {}
+    first_uses: dict[bytes, str] = {}
     for text, use in uses:
-        if (address := host(text)) and (other := first.setdefault(address.packed, use)) != use:
+        address = host(text)
+        if not address:
+            continue
+        other = first_uses.setdefault(address.packed, use)
+        if other != use:
             yield Obstacle(None, f"{text} is both {other} and {use}; each needs its own address")
 
 
@@ -191,11 +207,13 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
     path = os.environ.get("PATH", os.defpath)
     base = file.absolute().parent
     is_service = file.absolute() == paths.SYSTEM_FILE and service_group() is not None
-    for program in dict.fromkeys(one for one in conversion.programs if one.node == here):
-        closed = why_closed(program.name) if os.path.isabs(program.name) else None
+    local_programs = [program for program in conversion.programs if program.node == here]
+    for program in dict.fromkeys(local_programs):
+        # The reason why an unprivileged user cannot run the program, if there is one.
+        access_problem = why_closed(program.name) if os.path.isabs(program.name) else None
         user = program.user if os.geteuid() == 0 else None  # only root can try another user
-        if closed and program.user != user:
-            continue
+        if access_problem and program.user != user:
+            continue  # only the program's own user could tell whether it runs
         try:
             find_hook(program.name, base=base, hook_dir=None, path=path, user=user)
         except HookNotFound as error:
@@ -205,9 +223,9 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
                 " remove the script from the file",
             )
         else:
-            if closed and is_service and not program.user:
+            if access_problem and is_service and not program.user:
                 yield Obstacle(
                     program.location,
-                    f"flip's user cannot run {program.name}, because {closed}. Change that, or add"
-                    f" --script-users; {COST}",
+                    f"flip's user cannot run {program.name}, because {access_problem}. Change"
+                    f" that, or add --script-users; {COST}",
                 )

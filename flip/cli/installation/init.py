@@ -1,4 +1,9 @@
-"""``flip init``: write the configuration and key of a new cluster."""
+"""``flip init``: write the configuration and key of a new cluster.
+
+On the first host, the settings come from the options. The command prints an *invitation*, one line
+with the settings and the key, from which ``--from`` writes the same files on the other hosts. `flip
+import` prints such a line too, and uses the public functions here.
+"""
 
 from __future__ import annotations
 
@@ -109,16 +114,16 @@ def run(args: argparse.Namespace) -> int:
     file = args.directory / paths.SYSTEM_FILE.name
     key_file = args.directory / KEY_FILE
     settings: Settings
-    imported = None  # the comments of a configuration from `flip import`
+    imported_comments = None  # set only by an invitation from `flip import`
     try:
         if args.invitation is None:
             settings = from_options(args)
             key = earlier_key(key_file, file, commented(settings)) or new_key()
         else:
-            settings, key, imported = _received(args)
+            settings, key, imported_comments = _received(args)
         config = _validated(file, settings, key)
-        remarks = _reviewed_scripts(config) if imported else []
-        _check_interfaces(config, imported is not None)
+        remarks = _reviewed_scripts(config) if imported_comments else []
+        _check_interfaces(config, imported_comments is not None)
         _check_script_users(config, args.script_users)
         _check_leases(config)
         find_hooks(config, os.environ.get("PATH", os.defpath))
@@ -128,14 +133,14 @@ def run(args: argparse.Namespace) -> int:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
-    write(config, {file: commented(settings, imported or COMMENTS), key_file: f"{key}\n"})
+    write(config, {file: commented(settings, imported_comments or COMMENTS), key_file: f"{key}\n"})
     _report(config, key_file, remarks)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
     allow_service(config)
-    print(f"\n{CUTOVER_ADVICE if imported else start_advice(file)}", file=sys.stderr)
+    print(f"\n{CUTOVER_ADVICE if imported_comments else start_advice(file)}", file=sys.stderr)
     return 0
 
 
@@ -145,11 +150,11 @@ def _has_script_users(config: Config) -> bool:
     return any(script_users(config.systems[name], config.id) for name in config.me.systems)
 
 
-def _check_script_users(config: Config, chosen: bool) -> None:
+def _check_script_users(config: Config, has_flag: bool) -> None:
     """Require the flag that shows, in the command line, what an invitation would grant."""
     from flip.cli.installation.allow import SCRIPT_USERS
 
-    if _has_script_users(config) and not chosen:
+    if _has_script_users(config) and not has_flag:
         raise UnusableOption(
             "this configuration runs scripts as other users; add --script-users to accept that."
             f" The service may then {SCRIPT_USERS}"
@@ -172,8 +177,8 @@ def _is_service(config: Config) -> bool:
     """Return whether root is writing the file of an installed flip.service."""
     from flip.hooks.units import BOOTED
 
-    is_its_file = config.path.absolute() == paths.SYSTEM_FILE
-    return is_its_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
+    is_service_file = config.path.absolute() == paths.SYSTEM_FILE
+    return is_service_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
 
 
 def allow_service(config: Config) -> None:
@@ -183,7 +188,7 @@ def allow_service(config: Config) -> None:
     """
     if _has_script_users(config):
         allow_script_users(config)
-    _allow(config)
+    _allow_units(config)
 
 
 def allow_script_users(config: Config) -> None:
@@ -201,7 +206,7 @@ def allow_script_users(config: Config) -> None:
         say("\nOnce flip.service is installed, run as root: flip allow --script-users")
 
 
-def _allow(config: Config) -> None:
+def _allow_units(config: Config) -> None:
     """Let the system service control the node's units, or print how to.
 
     :raises NotAllowed: some permissions are not in effect.
@@ -340,21 +345,24 @@ def _reviewed_scripts(config: Config) -> list[str]:
 
     problems: list[str] = []
     remarks: list[ReportNote] = []
-    stopping: list[str] = []  # the titles of checks
-    unmoved = {*config.me.systems}  # the systems that no such check fails over
+    stopping: list[str] = []  # the titles of the checks whose scripts stop keepalived
+    unmoved = {*config.me.systems}  # the systems that no such check makes unhealthy
     for name in config.me.systems:
         system = config.systems[name]
-        for check in (one for one in system.checks if one.kind == "run"):
+        for check in system.checks:
+            if check.kind != "run":
+                continue
             argv = (check.target, *(check.arguments or ()))
-            found = script_effects.effects(argv)
-            problems += (one.message for one in script_review.lost_failovers(argv))
-            remarks += script_review.remarks(found, notifies=False)
-            if script_review.causes_failover(found):
+            effects = script_effects.effects(argv)
+            problems += (finding.message for finding in script_review.lost_failovers(argv))
+            remarks += script_review.remarks(effects, notifies=False)
+            if script_review.causes_failover(effects):
                 stopping.append(check.title)
-                unmoved -= set() if check.penalty else {name}
+                if not check.penalty:
+                    unmoved.discard(name)
         for _, _, program in programs_of(system, config.id):
             argv = (program,) if isinstance(program, str) else program
-            problems += (one.message for one in script_review.unwanted_starts(argv))
+            problems += (finding.message for finding in script_review.unwanted_starts(argv))
             remarks += script_review.remarks(script_effects.effects(argv), notifies=True)
     if stopping and unmoved:
         problems.append(
@@ -364,7 +372,7 @@ def _reviewed_scripts(config: Config) -> list[str]:
         )
     if problems:
         raise UnusableOption("; ".join(map(escape_line, dict.fromkeys(problems))))
-    return [escape_line(f"{report.heading(one)}: {one.text}") for one in report.merged(remarks)]
+    return [escape_line(f"{report.heading(note)}: {note.text}") for note in report.merged(remarks)]
 
 
 def write(config: Config, files: Mapping[Path, str]) -> None:

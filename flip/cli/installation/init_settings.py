@@ -1,4 +1,9 @@
-"""The settings of a new cluster, derived from the options of ``flip init``, and their file."""
+"""The settings of a new cluster, derived from the options of ``flip init``, and their file.
+
+`from_options` builds the settings as a JSON value, and `commented` formats them as flip.json. What
+the options omit is detected on this host through netlink: the interface of each VIP from the host's
+subnets, and the witness from its default gateway.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,8 @@ from flip.kernel.netlink.rtnetlink import (
 from flip.kernel.sockets import HostSockets
 
 KEY_FILE = "flip.key"
-SYSTEM, SERVICE = "ip", "service"  # the name of the system, without and with units
+SYSTEM = "ip"  # the name of the new system if it has only VIPs
+SERVICE = "service"  # its name if it has units
 KERNEL_LEASE = 3000  # milliseconds
 
 HEADER = """\
@@ -89,31 +95,51 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
             "specify each node with --node ID=IP, and each VIP with --vip IP or unit with --unit"
         )
     nodes = read_nodes(args.node)
-    vips = [_vip(text) for text in args.vip or ()]
-    for vip in vips:
-        if vip in (*nodes.values(), *(args.witness or ())):
-            raise UnusableOption(
-                f"--vip {vip} is also a node or witness; a VIP needs its own address"
-            )
+    vips = _read_vips(args.vip or (), taken=(*nodes.values(), *(args.witness or ())))
     port = PORT if args.port is None else args.port
     name = SERVICE if args.unit else SYSTEM
     servers = {id: {"ip": ip, "port": port, "systems": [name]} for id, ip in nodes.items()}
     settings: dict[str, Any] = {"key_file": KEY_FILE, "servers": servers}
-    if len(nodes) == 2:
-        settings["witness"] = {"ping": args.witness or [_gateway([*nodes.values(), *vips])]}
-    elif args.witness:
-        raise UnusableOption(f"--witness is only for two nodes, not for {len(nodes)}; omit it")
-    interfaces = [_interface(vip) if args.interface is None else args.interface for vip in vips]
+    if witnesses := _witnesses(args.witness, nodes, vips):
+        settings["witness"] = {"ping": witnesses}
+    interfaces = [
+        _detect_interface(vip) if args.interface is None else args.interface for vip in vips
+    ]
     if args.fence and (not args.unit or len(nodes) < 3):
         raise UnusableOption("--fence requires --unit, and at least three nodes")
-    system = _service(args, interfaces, len(nodes)) if args.unit else _vips(args.vip, interfaces)
+    if args.unit:
+        system = _service_system(args, interfaces, len(nodes))
+    else:
+        system = _vip_system(args.vip, interfaces)
     return settings | {"cluster": {"system": {name: system}}}
 
 
-def _service(args: argparse.Namespace, interfaces: list[str], nodes: int) -> dict[str, Any]:
+def _read_vips(options: Iterable[str], taken: Collection[str]) -> list[str]:
+    """Return the addresses of the ``--vip`` options; none may be in `taken`."""
+    vips = [_vip_address(option) for option in options]
+    for vip in vips:
+        if vip in taken:
+            raise UnusableOption(
+                f"--vip {vip} is also a node or witness; a VIP needs its own address"
+            )
+    return vips
+
+
+def _witnesses(options: list[str] | None, nodes: Mapping[str, str], vips: list[str]) -> list[str]:
+    """Return the addresses of the witness, which only a cluster of two nodes has."""
+    if len(nodes) == 2:
+        return options or [_detect_gateway([*nodes.values(), *vips])]
+    if options:
+        raise UnusableOption(f"--witness is only for two nodes, not for {len(nodes)}; omit it")
+    return []
+
+
+def _service_system(
+    args: argparse.Namespace, interfaces: list[str], node_count: int
+) -> dict[str, Any]:
     """Return a system whose one data point has all units and VIPs."""
     system: dict[str, Any] = {"type": "failover", "failback": "manual"}
-    if nodes >= 3:  # in a pair, a lease needs both nodes, so nothing would fail over
+    if node_count >= 3:  # in a pair, a lease needs both nodes, so nothing would fail over
         system["exclusive"] = True
     if args.fence:
         system["fence"] = args.fence
@@ -126,7 +152,7 @@ def _service(args: argparse.Namespace, interfaces: list[str], nodes: int) -> dic
     config: dict[str, Any] = {"interface": interfaces[0]}
     if "exclusive" not in system:
         config["kernel_lease"] = KERNEL_LEASE
-    data = args.vip if len(args.vip) == 1 else [args.vip]
+    data = args.vip if len(args.vip) == 1 else [args.vip]  # a nested list is one group
     return system | {"provider": "address", "config": config, "data": data, "units": args.unit}
 
 
@@ -138,7 +164,7 @@ def _lease_for_device() -> int:
         return 0
 
 
-def _vips(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
+def _vip_system(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
     """Return a system that spreads the VIPs over the nodes."""
     data = [
         vip if interface == interfaces[0] else {"id": vip, "config": {"interface": interface}}
@@ -168,7 +194,7 @@ def read_nodes(options: Iterable[str], flag: str = "--node") -> dict[str, str]:
     return nodes
 
 
-def _vip(option: str) -> str:
+def _vip_address(option: str) -> str:
     """Return the address of a VIP, without its prefix length."""
     try:
         return str(ip_interface(option).ip)
@@ -176,22 +202,24 @@ def _vip(option: str) -> str:
         raise UnusableOption(f"--vip {shown(option)}: expected an IPv4 or IPv6 address") from None
 
 
-def _interface(vip: str) -> str:
-    found = interfaces_for(vip)
-    if len(found) == 1:
-        return found[0]
-    which = f"several interfaces ({', '.join(found)}) are" if found else "no interface is"
+def _detect_interface(vip: str) -> str:
+    interfaces = interfaces_for(vip)
+    if len(interfaces) == 1:
+        return interfaces[0]
+    subject = (
+        f"several interfaces ({', '.join(interfaces)}) are" if interfaces else "no interface is"
+    )
     raise UnusableOption(
-        f"on this host, {which} in the subnet of {vip}; check the address, or specify"
+        f"on this host, {subject} in the subnet of {vip}; check the address, or specify"
         " --interface NAME"
     )
 
 
-def _gateway(own: Collection[str]) -> str:
+def _detect_gateway(cluster_ips: Collection[str]) -> str:
     """Return a default gateway that is not one of the cluster's addresses, in their IP version."""
-    for version in dict.fromkeys(ip_address(ip).version for ip in own):
+    for version in dict.fromkeys(ip_address(ip).version for ip in cluster_ips):
         for gateway in default_gateways(version):
-            if gateway.partition("%")[0] not in own:
+            if gateway.partition("%")[0] not in cluster_ips:
                 return gateway
     raise UnusableOption(
         "two nodes need a witness as a tiebreaker, and this host has no default gateway outside the"
@@ -202,22 +230,33 @@ def _gateway(own: Collection[str]) -> str:
 
 def commented(settings: Mapping[str, Any], comments: Comments = COMMENTS) -> str:
     """Return the text of a configuration file, with a comment above each setting that has one."""
-    opened = {("servers",), *(path[:length] for path in comments for length in range(len(path)))}
+    # A value takes several lines if a setting inside it has a comment. So do the servers.
+    expanded = {path[:length] for path in comments for length in range(len(path))}
+    expanded.add(("servers",))
 
-    def lines(path: JsonPath, start: str, value: Any, comma: str) -> Iterator[str]:
+    def lines(path: JsonPath, label: str, value: Any, comma: str) -> Iterator[str]:
+        """Yield the lines of the value at `path`, between its `label` and `comma`, if any."""
         indent = "  " * len(path)
         if path in comments:
             yield f"{indent}// {escape_line(comments[path])}"
-        line = f"{indent}{start}{json.dumps(value, ensure_ascii=False)}{comma}"
-        if not isinstance(value, dict | list) or (path not in opened and len(line) <= WIDTH):
+        line = f"{indent}{label}{json.dumps(value, ensure_ascii=False)}{comma}"
+        stays_on_one_line = path not in expanded and len(line) <= WIDTH
+        if not isinstance(value, dict | list) or stays_on_one_line:
             yield line
             return
-        is_object = isinstance(value, dict)
-        yield indent + start + ("{" if is_object else "[")
-        for number, step in enumerate(value if is_object else range(len(value)), 1):
-            name = f"{json.dumps(step, ensure_ascii=False)}: " if is_object else ""
-            yield from lines((*path, step), name, value[step], "," if number < len(value) else "")
-        yield indent + ("}" if is_object else "]") + comma
+        if isinstance(value, dict):
+            opening = "{"
+            closing = "}"
+            labels = {name: f"{json.dumps(name, ensure_ascii=False)}: " for name in value}
+        else:
+            opening = "["
+            closing = "]"
+            labels = dict.fromkeys(range(len(value)), "")
+        yield f"{indent}{label}{opening}"
+        for number, (key, child_label) in enumerate(labels.items(), 1):
+            separator = "," if number < len(value) else ""
+            yield from lines((*path, key), child_label, value[key], separator)
+        yield f"{indent}{closing}{comma}"
 
     return HEADER + "\n".join(lines((), "", dict(settings), "")) + "\n"
 
@@ -233,12 +272,19 @@ def interfaces_for(ip: str) -> list[str]:
         assigned = kernel.listing(all_addresses(), read_new_address)
     wanted = ip_address(ip)
     matches = [
-        one
-        for one in assigned
-        if one.prefix < wanted.max_prefixlen and wanted in ip_network((one.ip, one.prefix), False)
+        address
+        for address in assigned
+        if address.prefix < wanted.max_prefixlen
+        and wanted in ip_network((address.ip, address.prefix), strict=False)
     ]
-    longest = max((one.prefix for one in matches), default=0)
-    return sorted({socket.if_indextoname(one.number) for one in matches if one.prefix == longest})
+    longest_prefix = max((address.prefix for address in matches), default=0)
+    return sorted(
+        {
+            socket.if_indextoname(address.number)
+            for address in matches
+            if address.prefix == longest_prefix
+        }
+    )
 
 
 def default_gateways(version: int) -> list[str]:
@@ -253,13 +299,15 @@ def default_gateways(version: int) -> list[str]:
 
 def _default_route(message: Message) -> tuple[int, str] | None:
     """Return the metric and gateway of a default route in the main table."""
-    family, length, _, _, table, *_ = unpack(ROUTE_HEADER, message.payload)
-    if length or table != MAIN:
+    family, prefix_length, _, _, table, *_ = unpack(ROUTE_HEADER, message.payload)
+    if prefix_length != 0 or table != MAIN:
         return None
-    found = route_attributes(message)
-    if GATEWAY not in found:  # a point-to-point or multipath route
+    attributes = route_attributes(message)
+    if GATEWAY not in attributes:  # a point-to-point or multipath route
         return None
-    gateway = format_ip(family, found[GATEWAY])
+    gateway = format_ip(family, attributes[GATEWAY])
     if family == socket.AF_INET6 and ip_address(gateway).is_link_local:
-        gateway += f"%{socket.if_indextoname(unpack(NUMBER, found[INTERFACE])[0])}"
-    return unpack(NUMBER, found[METRIC])[0] if METRIC in found else 0, gateway
+        interface_index = unpack(NUMBER, attributes[INTERFACE])[0]
+        gateway += f"%{socket.if_indextoname(interface_index)}"
+    metric = unpack(NUMBER, attributes[METRIC])[0] if METRIC in attributes else 0
+    return metric, gateway

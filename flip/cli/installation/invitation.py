@@ -2,6 +2,8 @@
 
 It must survive email, chat and terminals. It is therefore case-insensitive base32, any other
 characters in it are ignored, and it carries its own length and checksum.
+After `MARK` come the header (four bytes each of payload length and CRC-32) and the payload
+(compressed JSON), which are encoded separately.
 """
 
 from __future__ import annotations
@@ -19,14 +21,14 @@ HEAD = 8  # header bytes (13 characters): payload length and checksum
 LONGEST = 100_000  # characters of input searched for an invitation
 LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # the base32 alphabet
 
-_OTHERS = bytes(set(range(256)) - {*LETTERS})
+_IGNORED_BYTES = bytes(set(range(256)) - {*LETTERS})
 
 
 def write(content: Any) -> str:
     """Encode a JSON value as an invitation."""
     packed = zlib.compress(json.dumps(content, separators=(",", ":")).encode(), 9)
     head = len(packed).to_bytes(4) + zlib.crc32(packed).to_bytes(4)
-    return (MARK + _letters(head) + _letters(packed)).decode()
+    return (MARK + _to_base32(head) + _to_base32(packed)).decode()
 
 
 def read(lines: Iterable[bytes]) -> Any:
@@ -38,10 +40,10 @@ def read(lines: Iterable[bytes]) -> Any:
     text = b""
     problem = ValueError("the input contains no invitation")
     for line in lines:
-        text += line.lower().translate(None, _OTHERS)
+        text += line.lower().translate(None, _IGNORED_BYTES)
         for start in _starts(text):
             try:
-                return _content(text[start:])
+                return _decode_invitation(text[start:])
             except ValueError as error:
                 problem = error
         if len(text) > LONGEST:
@@ -67,27 +69,28 @@ def _starts(text: bytes) -> Iterable[int]:
         start = text.find(MARK, start + 1)
 
 
-def _content(text: bytes) -> Any:
-    size = _length(HEAD)
-    head = _bytes(text[:size]) if len(text) >= size else b""
-    length = _length(int.from_bytes(head[:4]))
-    packed = text[size : size + length]
-    if not head or len(packed) < length:
+def _decode_invitation(text: bytes) -> Any:
+    """Decode the invitation in the base32 text that follows a `MARK`."""
+    head_length = _base32_length(HEAD)
+    head = _from_base32(text[:head_length]) if len(text) >= head_length else b""
+    payload_length = _base32_length(int.from_bytes(head[:4]))
+    packed = text[head_length : head_length + payload_length]
+    if not head or len(packed) < payload_length:
         raise ValueError("the invitation is truncated; copy the whole line, or use a pipe")
-    content = _bytes(packed)
+    content = _from_base32(packed)
     if zlib.crc32(content) != int.from_bytes(head[4:]):
         raise ValueError("the invitation is corrupted; copy it again")
     return json.loads(zlib.decompress(content))
 
 
-def _length(size: int) -> int:
+def _base32_length(size: int) -> int:
     """Return the number of base32 characters that encode `size` bytes."""
-    return -(-size * 8 // 5)
+    return (size * 8 + 4) // 5  # five bits per character, rounded up
 
 
-def _letters(content: bytes) -> bytes:
+def _to_base32(content: bytes) -> bytes:
     return base64.b32encode(content).rstrip(b"=").lower()
 
 
-def _bytes(letters: bytes) -> bytes:
+def _from_base32(letters: bytes) -> bytes:
     return base64.b32decode(letters.upper() + b"=" * (-len(letters) % 8))

@@ -68,20 +68,27 @@ def run(args: argparse.Namespace) -> int:
         )
     print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
     file["key"] = answer["file"]["key"]
-    print(invitation.write(_needed(args.server, file, client.request(path, "status")["witness"])))
+    witness = client.request(path, "status")["witness"]
+    print(invitation.write(_minimal_settings(args.server, file, witness)))
     warn_if_output_is_public()
     return 0
 
 
-def _needed(id: str, file: dict[str, Any], witness: dict[str, Any] | None) -> dict[str, Any]:
+def _minimal_settings(
+    id: str, file: dict[str, Any], witness: dict[str, Any] | None
+) -> dict[str, Any]:
     """Return the minimal configuration with which a new node can contact its peers."""
     servers = file["servers"]
-    listed = [id, *(one for one in servers if one != id)][: MOST_SERVERS + 1]
-    needed = {
+    peers = [name for name in servers if name != id]
+    addresses = {
+        name: {"ip": servers[name]["ip"], "port": servers[name]["port"]}
+        for name in (id, *peers[:MOST_SERVERS])
+    }
+    settings = {
         "id": id,
         "key": file["key"],
-        "servers": {one: {name: servers[one][name] for name in ("ip", "port")} for one in listed},
+        "servers": addresses,
     }
     if witness is not None:
-        needed["witness"] = {"ping": [*witness["answered"]]}
-    return needed
+        settings["witness"] = {"ping": [*witness["answered"]]}
+    return settings

@@ -52,18 +52,18 @@ def run(args: argparse.Namespace) -> int:
                 "the invitation contains the cluster key, and arguments are visible to all users"
                 " of this host; run 'flip join' without it, then paste it"
             )
-        needed = invitation.read(invitation.from_stdin())
-        if "id" not in needed:
+        settings = invitation.read(invitation.from_stdin())
+        if "id" not in settings:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
     except ValueError as error:
         return invalid("join", error)
     try:
-        private_files.create({path: json.dumps(needed, indent=2, ensure_ascii=False) + "\n"})
+        private_files.create({path: json.dumps(settings, indent=2, ensure_ascii=False) + "\n"})
     except FileExistsError:
-        typed = shlex.quote(str(path))
+        quoted = shlex.quote(str(path))
         print(
             f"flip join: {path} already exists with different content. Move it away, or choose"
-            f" another file with -c:\n  mv {typed} {typed}.old",
+            f" another file with -c:\n  mv {quoted} {quoted}.old",
             file=sys.stderr,
         )
         return FAILED
@@ -74,22 +74,23 @@ def run(args: argparse.Namespace) -> int:
             file=sys.stderr,
         )
         return FAILED
-    _set_aside_stale_state(path, needed)
-    print(f"{path} configures this host as node {needed['id']}. {start_advice(path)}")
+    _set_aside_stale_state(path, settings)
+    print(f"{path} configures this host as node {settings['id']}. {start_advice(path)}")
     return 0
 
 
-def _set_aside_stale_state(path: Path, needed: dict[str, Any]) -> None:
+def _set_aside_stale_state(path: Path, settings: dict[str, Any]) -> None:
     """Move the stored cluster configuration aside if it lacks the invitation's key."""
     from flip.consensus.acceptor_store import AGREEMENT, read
     from flip.consensus.revision import decode
 
     try:
-        known = load(path, id=needed["id"], environ=os.environ).state_dir / AGREEMENT
-        state = read(known.read_bytes(), str)
-        if state.number and key_file.listed(needed["key"])[0] not in decode(state.document).keys:
-            known.replace(known.with_suffix(".former"))
-            print(f"{known} has an outdated key; moved it to {known.with_suffix('.former')}.")
+        state_file = load(path, id=settings["id"], environ=os.environ).state_dir / AGREEMENT
+        state = read(state_file.read_bytes(), str)
+        if state.number and key_file.listed(settings["key"])[0] not in decode(state.document).keys:
+            backup = state_file.with_suffix(".former")
+            state_file.replace(backup)
+            print(f"{state_file} has an outdated key; moved it to {backup}.")
     except FileNotFoundError:
         pass  # normal for a new node
     except (FlipError, OSError, ValueError) as error:

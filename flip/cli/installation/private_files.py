@@ -16,7 +16,9 @@ from typing import NamedTuple
 
 from flip.service_files import ACCOUNT as ACCOUNT
 
-FILE_MODE, DIRECTORY_MODE = 0o640, 0o750  # with owner root and the service's group
+# The modes that go with the owner root and the service's group.
+FILE_MODE = 0o640
+DIRECTORY_MODE = 0o750
 
 
 class Account(NamedTuple):
@@ -82,16 +84,19 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
     """
     path = Path(os.path.realpath(path))
     try:
-        found = path.stat()
-        owner, group, mode = found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode) & 0o660
+        existing = path.stat()
+        owner = existing.st_uid
+        group = existing.st_gid
+        mode = stat.S_IMODE(existing.st_mode) & 0o660
     except FileNotFoundError:
         owner = os.geteuid()
         service = service_group()
-        group, mode = (-1, 0o600) if service is None else (service, FILE_MODE)
+        group = -1 if service is None else service  # -1 leaves the group as it is
+        mode = 0o600 if service is None else FILE_MODE
     if reader is not None and reader.user not in (0, owner):
         group = reader.group
         mode = FILE_MODE
-    descriptor, fresh = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:
             os.fchown(descriptor, owner, group)
@@ -99,9 +104,9 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
             file.write(content)
             file.flush()
             os.fsync(descriptor)
-        os.replace(fresh, path)
+        os.replace(temporary, path)
     except BaseException:
-        os.unlink(fresh)
+        os.unlink(temporary)
         raise
     directory = os.open(path.parent, os.O_RDONLY)
     try:

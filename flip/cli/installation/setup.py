@@ -1,4 +1,8 @@
-"""``flip setup``: install what a package would, for a flip that was installed with pip."""
+"""``flip setup``: install what a package would, for a flip that was installed with pip.
+
+The command can be repeated. Each unit that it writes begins with a checksum, by which a later run
+knows whether an operator has modified the unit.
+"""
 
 from __future__ import annotations
 
@@ -96,6 +100,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _install(root: Path, *, force: bool) -> None:
+    """Install the account, the configuration directory, the units and the link below `root`."""
     from flip.units.upgrade import upgrade
 
     if (root / PACKAGED_UNIT).exists():
@@ -120,13 +125,18 @@ def _install(root: Path, *, force: bool) -> None:
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(command)
         print(f"Linked {link} to {command}.")
-    if root == ROOT and Path("/run/systemd/system").is_dir():  # systemd is running
-        call("systemctl", "daemon-reload")
     if root == ROOT:
-        write_caches(Path(sys.executable))
-        check_loadable(Path(sys.executable), ACCOUNT)
+        _activate()
     if problem := upgrade(root):
         raise SetupFailed(problem)
+
+
+def _activate() -> None:
+    """Prepare this host to start the service: reload systemd, and test the installation."""
+    if Path("/run/systemd/system").is_dir():  # systemd is running
+        call("systemctl", "daemon-reload")
+    write_caches(Path(sys.executable))
+    check_loadable(Path(sys.executable), ACCOUNT)
 
 
 def check_usable(command: Path) -> None:
@@ -162,12 +172,13 @@ def check_loadable(python: Path, user: str) -> None:
 
 
 def _load(python: Path, script: str, user: str) -> None:
+    """Run a script in an isolated interpreter, with `user` as its argument."""
     try:
-        ended = run_command([str(python), "-I", "-", user], input=script, timeout=COMMAND_TIMEOUT)
+        result = run_command([str(python), "-I", "-", user], input=script, timeout=COMMAND_TIMEOUT)
     except NoExitStatus as error:
         raise SetupFailed(f"{error.details}.") from error
-    if ended.returncode:
-        reason = ended.stderr.strip().rpartition("\n")[2]
+    if result.returncode:
+        reason = result.stderr.strip().rpartition("\n")[2]
         raise SetupFailed(f"The user {user} cannot load the daemon ({reason}). {REMEDY}")
 
 
@@ -244,8 +255,9 @@ def _share_configuration(directory: Path, group: int) -> None:
     for path, mode in {directory: DIRECTORY_MODE, **files}.items():
         if not path.exists():
             continue
-        found = path.stat()
-        if (found.st_uid, found.st_gid) == (0, 0) and not found.st_mode & stat.S_IROTH:
+        file_stat = path.stat()
+        belongs_to_root = (file_stat.st_uid, file_stat.st_gid) == (0, 0)
+        if belongs_to_root and not file_stat.st_mode & stat.S_IROTH:
             os.chown(path, 0, group)
             path.chmod(mode)
             print(f"Set {path} to root:{ACCOUNT}, mode {mode:04o}.")

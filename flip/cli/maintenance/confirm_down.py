@@ -38,10 +38,11 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     path = control_socket(args)
     ids = list(dict.fromkeys(args.ids))
-    force = args.force or (sys.stdin is not None and sys.stdin.isatty())
-    if force and not args.force and not _confirmed(ids):
+    is_interactive = not args.force and sys.stdin is not None and sys.stdin.isatty()
+    if is_interactive and not _confirmed(ids):
         print("The IDs do not match; nothing was changed.", file=sys.stderr)
         return REFUSED
+    force = args.force or is_interactive  # without it, the node refuses and explains the risk
     client.request(path, "confirm-down", ids=ids, force=force, by=_operator_name())
     print(f"{', '.join(ids)}: confirmed down until they return. See 'flip status' for new owners.")
     return 0
@@ -64,5 +65,5 @@ def _operator_name() -> str:
         name = pwd.getpwuid(os.getuid()).pw_name
     except KeyError:
         name = f"user {os.getuid()}"
-    before = os.environ.get("SUDO_USER")
-    return f"{before} (as {name})" if before and before != name else name
+    original = os.environ.get("SUDO_USER")
+    return f"{original} (as {name})" if original and original != name else name

@@ -29,17 +29,18 @@ def wait_for_drain(path: Path, system: str | None) -> int:
 
 
 class _Drain:
-    """Fails a drain that stays blocked."""
+    """A source of progress that reports a failure once a drain is blocked for `GRACE` seconds."""
 
     def __init__(self, path: Path, system: str | None) -> None:
         self._path = path
         self._system = system
-        self._unblocked = 0.0
+        self._last_unblocked = 0.0  # seconds after the drain
 
     def ask(self, waited: float) -> Progress:
         """Request the progress, `waited` seconds after the drain."""
-        now = client.request(self._path, "drain-progress", system=self._system, waited=waited)
-        if now["state"] != "blocked":
-            self._unblocked = waited
-            return {**now}
-        return {**now, "state": "failed" if waited - self._unblocked > GRACE else "moving"}
+        progress = client.request(self._path, "drain-progress", system=self._system, waited=waited)
+        if progress["state"] != "blocked":
+            self._last_unblocked = waited
+            return {**progress}
+        blocked_for = waited - self._last_unblocked
+        return {**progress, "state": "failed" if blocked_for > GRACE else "moving"}

@@ -1,4 +1,8 @@
-"""``flip reload``, ``drain``, ``pause`` and the other commands that are one request to a node."""
+"""``flip reload``, ``drain``, ``pause`` and the other commands that are one request to a node.
+
+`ORDERS` describes each command. Its name is also that of the request, which
+`flip/control/commands.py` carries out.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,7 @@ class NodeCommand(NamedTuple):
     """A command that sends its arguments to the node as a single request.
 
     :ivar done: the success message; a format string that may refer to the arguments and `scope`.
+    :ivar arguments: adds the command's own arguments to its parser.
     :ivar lasts: whether the response says if the change was persisted.
     :ivar formatter: formats the response for printing; replaces `done`.
     :ivar timeout: request timeout in seconds.
@@ -45,24 +50,24 @@ class NodeCommand(NamedTuple):
     examples: tuple[str, ...] = ()
 
 
-def _changes(changed: list[str]) -> str:
+def _format_changes(changed: list[str]) -> str:
     if not changed:
         return "The file has no new changes."
-    return "\n".join(("Reloaded:", *(f"  {one}" for one in changed)))
+    return "\n".join(("Reloaded:", *(f"  {change}" for change in changed)))
 
 
-def _nothing(parser: argparse.ArgumentParser) -> None:
+def _add_no_arguments(parser: argparse.ArgumentParser) -> None:
     """Add no arguments."""
 
 
-def _system(parser: argparse.ArgumentParser) -> None:
+def _add_system(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "system", nargs="?", metavar="SYSTEM", help="only this system (default: all systems)"
     )
 
 
-def _drain(parser: argparse.ArgumentParser) -> None:
-    _system(parser)
+def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_system(parser)
     parser.add_argument(
         "--wait",
         action="store_true",
@@ -71,8 +76,8 @@ def _drain(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _pause(parser: argparse.ArgumentParser) -> None:
-    _system(parser)
+def _add_pause_arguments(parser: argparse.ArgumentParser) -> None:
+    _add_system(parser)
     parser.add_argument(
         "--for",
         dest="seconds",
@@ -82,18 +87,18 @@ def _pause(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _paused(answer: dict[str, Any]) -> str:
+def _format_pause(answer: dict[str, Any]) -> str:
     names = ", ".join(answer["systems"])
     time = lasted(answer["seconds"])
     note = "" if answer["serves"] else f"\n{NOT_OWNER}"
     return f"Paused on this node for {time}, or until 'flip resume': {names}.{note}"
 
 
-def _resumed(names: list[str]) -> str:
+def _format_resume(names: list[str]) -> str:
     return f"Resumed on this node: {', '.join(names)}." if names else "There was no such pause."
 
 
-def _claim(parser: argparse.ArgumentParser) -> None:
+def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
@@ -105,98 +110,104 @@ def _claim(parser: argparse.ArgumentParser) -> None:
 
 ORDERS = {
     "reload": NodeCommand(
-        "commit the edits in a node's configuration file",
-        "Commit the edits made to the node's file since the node last accepted it, and activate"
-        " its node-local settings. Exit status 0 means that the edits are committed. If they"
-        " conflict with a change made in the cluster, or would cause an outage, nothing changes.",
-        "",
-        _nothing,
-        formatter=_changes,
+        help="commit the edits in a node's configuration file",
+        description="Commit the edits made to the node's file since the node last accepted it, and"
+        " activate its node-local settings. Exit status 0 means that the edits are committed. If"
+        " they conflict with a change made in the cluster, or would cause an outage, nothing"
+        " changes.",
+        done="",
+        arguments=_add_no_arguments,
+        formatter=_format_changes,
         timeout=120.0,
         examples=("flip reload",),
     ),
     "retry": NodeCommand(
-        "retry a node's failed hooks immediately",
-        "Retry a running node's failed hooks immediately, and make the node eligible again for"
-        " systems that it gave up after repeated failures.",
-        "The node is retrying; see 'flip status' for the result.",
-        _system,
+        help="retry a node's failed hooks immediately",
+        description="Retry a running node's failed hooks immediately, and make the node eligible"
+        " again for systems that it gave up after repeated failures.",
+        done="The node is retrying; see 'flip status' for the result.",
+        arguments=_add_system,
         examples=("flip retry", "flip retry ip"),
     ),
     "drain": NodeCommand(
-        "move a node's resources to other nodes",
-        "Hand over a running node's resources to other nodes, releasing each one before its next"
-        " owner acquires it. The node gets no resources until 'flip undrain', even after a"
-        " restart. Without a system, this includes systems that are added later. A drained node"
-        " still votes, and serves resources if no other node can.",
-        "The node is drained{scope}; 'flip status' shows what it still holds.",
-        _drain,
+        help="move a node's resources to other nodes",
+        description="Hand over a running node's resources to other nodes, releasing each one"
+        " before its next owner acquires it. The node gets no resources until 'flip undrain', even"
+        " after a restart. Without a system, this includes systems that are added later. A drained"
+        " node still votes, and serves resources if no other node can.",
+        done="The node is drained{scope}; 'flip status' shows what it still holds.",
+        arguments=_add_drain_arguments,
         lasts=True,
         examples=("flip drain", "flip drain --wait", "flip drain ip --id web1"),
     ),
     "undrain": NodeCommand(
-        "return a drained node to service, or trigger failback",
-        "Make a running node eligible for resources again: after 'flip drain', or after it was"
-        " down or unhealthy and is waiting because of the failback setting.",
-        "The node is no longer drained{scope}; 'flip status' shows what it acquires.",
-        _system,
+        help="return a drained node to service, or trigger failback",
+        description="Make a running node eligible for resources again: after 'flip drain', or"
+        " after it was down or unhealthy and is waiting because of the failback setting.",
+        done="The node is no longer drained{scope}; 'flip status' shows what it acquires.",
+        arguments=_add_system,
         lasts=True,
         examples=("flip undrain", "flip undrain ip --id web1"),
     ),
     "pause": NodeCommand(
-        "stop reacting to the health of a node's services",
-        "Let you stop or restart a service by hand. The node keeps its last health results, and"
-        " neither restarts nor moves anything because of health checks, verify or failed units. It"
-        " still maintains VIPs. Node failures, link state, role checks and leases work as always."
-        " The pause is a WARNING, and survives 'flip restart'.",
-        "",
-        _pause,
-        formatter=_paused,
+        help="stop reacting to the health of a node's services",
+        description="Let you stop or restart a service by hand. The node keeps its last health"
+        " results, and neither restarts nor moves anything because of health checks, verify or"
+        " failed units. It still maintains VIPs. Node failures, link state, role checks and leases"
+        " work as always. The pause is a WARNING, and survives 'flip restart'.",
+        done="",
+        arguments=_add_pause_arguments,
+        formatter=_format_pause,
         examples=("flip pause", "flip pause db --for 30m"),
     ),
     "resume": NodeCommand(
-        "end a pause",
-        "End 'flip pause' on a node. Only new health results count, so start the service first.",
-        "",
-        _system,
-        formatter=_resumed,
+        help="end a pause",
+        description="End 'flip pause' on a node. Only new health results count, so start the"
+        " service first.",
+        done="",
+        arguments=_add_system,
+        formatter=_format_resume,
         examples=("flip resume", "flip resume db"),
     ),
     "release": NodeCommand(
-        "force-release a resource whose down hook keeps failing",
-        "A node keeps its claim on a data point until the down hook succeeds, and no other node"
-        " can acquire it in the meantime. If the hook never succeeds, first make sure that the"
-        " resource is no longer active on the node, then use this command to drop the claim.",
-        "{system}: {datum} is no longer claimed by this node.",
-        _claim,
+        help="force-release a resource whose down hook keeps failing",
+        description="A node keeps its claim on a data point until the down hook succeeds, and no"
+        " other node can acquire it in the meantime. If the hook never succeeds, first make sure"
+        " that the resource is no longer active on the node, then use this command to drop the"
+        " claim.",
+        done="{system}: {datum} is no longer claimed by this node.",
+        arguments=_add_release_arguments,
         examples=("flip release --force ip 192.0.2.10",),
     ),
 }
 
 
 def add(subparsers: Any) -> None:
-    for name, order in ORDERS.items():
+    for name, command in ORDERS.items():
         parser = add_command(
             subparsers,
             name,
-            help=order.help,
-            description=order.description,
-            examples=order.examples,
+            help=command.help,
+            description=command.description,
+            examples=command.examples,
         )
         add_node(parser)
-        order.arguments(parser)
+        command.arguments(parser)
         parser.set_defaults(run=partial(run, name))
 
 
 def run(name: str, args: argparse.Namespace) -> int:
-    order = ORDERS[name]
+    command = ORDERS[name]
     given = vars(args)
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
     path = control_socket(args)
-    answer = client.request(path, name, timeout=order.timeout, **arguments)
+    answer = client.request(path, name, timeout=command.timeout, **arguments)
     scope = f" for {args.system}" if given.get("system") else ""
-    print(order.formatter(answer) if order.formatter else order.done.format(**given, scope=scope))
-    if order.lasts and not answer:
+    if command.formatter:
+        print(command.formatter(answer))
+    else:
+        print(command.done.format(**given, scope=scope))
+    if command.lasts and not answer:
         print(FORGOTTEN, file=sys.stderr)
         return 1
     return wait_for_drain(path, args.system) if given.get("wait") else 0

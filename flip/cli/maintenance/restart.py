@@ -1,4 +1,9 @@
-"""``flip restart``: replace a running node with the installed version, without a failover."""
+"""``flip restart``: replace a running node with the installed version, without a failover.
+
+The node replaces its own process, which *adopts* the resources. If that is not possible, it hands
+them over to its peers first, and its response gives the reason in `handover`. This command only
+sends the request and waits for the new process.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,10 @@ from flip.errors import ControlUnavailable, RequestRefused
 from flip.process.lineage import Lineage
 from flip.process.preflight import listener
 
-FAILED, UNSUPPORTED = 1, 5  # exit statuses
+# Exit statuses.
+FAILED = 1
+UNSUPPORTED = 5
+
 PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
 RETURNING = 40.0  # seconds, after any handover, for the new process and its initial sync
 POLL = 0.1  # seconds
@@ -60,8 +68,9 @@ def run(args: argparse.Namespace) -> int:
         return UNSUPPORTED
     if answer["handover"] is not None:
         print(f"Handing over the resources, because {answer['handover']}.", flush=True)
-    # The announcement shows whether the node has just been isolated.
+    # The node may have lost its quorum since it reported its status.
     was_ready = was_ready and answer.get("in_touch", True)
+    # The new process may listen on a different socket.
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
     if answer["handover"] is not None:
         lineage = Lineage(None)  # nothing is left to adopt, so a supervisor can complete it
@@ -70,24 +79,31 @@ def run(args: argparse.Namespace) -> int:
     except ProcessLookupError:
         return _fail("has exited instead of restarting, so its resources fail over")
     if status is None:
-        problem = f"did not come back within {RETURNING:.0f} s, so its resources fail over"
-    elif was_ready and not status["settled"] and _is_removed(status):
-        problem = "was removed from the cluster, so it cannot become ready"
-    elif was_ready and not status["settled"]:
-        problem = f"runs flip {status['version']}, but is not ready after {RETURNING:.0f} s"
-    elif answer["handover"] is None and not status.get("adopted"):
-        problem = (
+        return _fail(f"did not come back within {RETURNING:.0f} s, so its resources fail over")
+    return _report_new_run(status, answer, was_ready=was_ready)
+
+
+def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:
+    """Print whether the restart has succeeded, and return the exit status.
+
+    :param status: the status of the new process.
+    :param answer: the old process's response to the restart request.
+    """
+    if was_ready and not status["settled"]:
+        if _is_removed(status):
+            return _fail("was removed from the cluster, so it cannot become ready")
+        return _fail(f"runs flip {status['version']}, but is not ready after {RETURNING:.0f} s")
+    if answer["handover"] is None and not status.get("adopted"):
+        return _fail(
             f"runs flip {status['version']}, but came back too late or only after a crash, so its"
             " resources may have been interrupted"
         )
-    else:
-        print(f"{status['id']} was restarted, and runs flip {status['version']}.")
-        if _is_removed(status):
-            print("It was removed from the cluster; see 'flip status'.")
-        elif answer.get("in_touch") is False:
-            print("It had no quorum before the restart; see 'flip status'.")
-        return 0
-    return _fail(problem)
+    print(f"{status['id']} was restarted, and runs flip {status['version']}.")
+    if _is_removed(status):
+        print("It was removed from the cluster; see 'flip status'.")
+    elif answer.get("in_touch") is False:
+        print("It had no quorum before the restart; see 'flip status'.")
+    return 0
 
 
 def _fail(problem: str) -> int:
@@ -96,36 +112,44 @@ def _fail(problem: str) -> int:
 
 
 def _is_removed(status: Any) -> bool:
-    return any(one["code"] == AlarmCode.NODE_REMOVED for one in status.get("active_alarms", ()))
+    return any(alarm["code"] == AlarmCode.NODE_REMOVED for alarm in status.get("active_alarms", ()))
+
+
+def _status(sockets: list[Path]) -> Any:
+    """Return the status from the last of the sockets that answers, or None."""
+    status = None
+    for socket in sockets:
+        with suppress(ControlUnavailable, RequestRefused):
+            status = client.request(socket, "status")
+    return status
 
 
 def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: bool) -> Any:
     """Return the status of the node's next run, or None if there is none in time.
 
     :param sockets: the control sockets of both runs.
+    :param boot: the boot ID of the old run.
+    :param lineage: tells whether the node still has a process.
     :param ready: wait until that run is also ready and acting, unless the node was removed.
     :raises ProcessLookupError: the node has no process.
     """
     deadline = time.monotonic() + RETURNING
-    shown = None
-    ended = False
+    last_printed = None
+    has_ended = False
     while True:
-        status = None
-        for socket in sockets:
-            with suppress(ControlUnavailable, RequestRefused):
-                status = client.request(socket, "status")
+        status = _status(sockets)
         now = time.monotonic()
         # Twice in a row, because a scan of the processes can miss one that forks meanwhile.
-        before = ended
-        ended = status is None and lineage.has_ended()
-        if before and ended:
+        had_ended = has_ended
+        has_ended = status is None and lineage.has_ended()
+        if had_ended and has_ended:
             raise ProcessLookupError
-        if status is not None and status["boot"] == boot:
+        if status is not None and status["boot"] == boot:  # still the old run
             if awaited := status.get("awaited"):
                 deadline = now + RETURNING
-                if awaited != shown:
+                if awaited != last_printed:
                     print(f"Waiting for {'; '.join(awaited)}.", flush=True)
-                shown = awaited
+                last_printed = awaited
             status = None
         complete = status is not None and (
             not ready or status["status"] == "active" or _is_removed(status)
