@@ -1,4 +1,8 @@
-"""The commands that a node accepts on its control socket."""
+"""The commands that a node accepts on its control socket.
+
+A request is a JSON object from a client, so each command validates its fields. A `FlipError`
+becomes the error response (see `server.py`).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from flip.monitoring.status import status
 from flip.programs.queue import ProgramControl
 from flip.reconciler import pauses
 
-DURABLE_WITHIN = 4.0  # seconds
+DURABLE_WITHIN = 4.0  # seconds to wait for the disk; the client gives up after 5
 
 
 def commands(
@@ -34,85 +38,91 @@ def commands(
     :param further: additional commands that other components provide.
     """
 
-    def programs() -> list[ProgramControl]:
-        return [running.parts.state_hooks, *running.parts.notifiers]
+    node = _NodeCommands(running)
+    return {
+        "status": lambda request: status(running.parts),
+        "where": lambda request: where(running.parts, _text(request, "what")),
+        "events": lambda request: read_events(running.parts.events, running.parts.clock, request),
+        "retry": node.retry,
+        "drain": node.drain,
+        "drain-progress": node.drain_progress,
+        "undrain": node.undrain,
+        "pause": node.pause,
+        "resume": node.resume,
+        "release": node.release,
+        "confirm-down": node.confirm_down,
+        "reload": lambda request: reload(),
+        **further,
+    }
 
-    def retry(request: Mapping[str, Any]) -> None:
+
+class _NodeCommands:
+    """The maintenance commands: each validates its request, and then calls the node's parts."""
+
+    def __init__(self, running: RunningNode) -> None:
+        self._running = running
+
+    def retry(self, request: Mapping[str, Any]) -> None:
+        """Retry the failed hooks and programs of the named system, or of all systems."""
         system = request.get("system")
-        failed = [one.retry(system) for one in programs()]
-        if not any(failed):  # programs can outlast their system
-            systems(request)
-        running.parts.reconciler.retry(system)
+        retried = [programs.retry(system) for programs in self._program_queues()]
+        # A failed program can outlast its system, so the name is validated only if none matched.
+        if not any(retried):
+            self._named_systems(request)
+        self._running.parts.reconciler.retry(system)
 
-    def drain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return in_time(running.parts.reconciler.failback.drain(systems(request)))
+    def drain(self, request: Mapping[str, Any]) -> Deferred[bool]:
+        """Drain the node; the result says whether the drain will survive a restart."""
+        durable = self._running.parts.reconciler.failback.drain(self._named_systems(request))
+        return self._with_deadline(durable)
 
-    def progress(request: Mapping[str, Any]) -> dict[str, Any]:
+    def drain_progress(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Report on a drain for which the client has waited `waited` seconds."""
         waited = request.get("waited", 0)
         if type(waited) not in (int, float) or not 0 <= waited <= sys.float_info.max:
             raise BadRequest(f"waited must be a number of seconds, not {waited!r}.")
-        return drain_progress(running.parts, systems(request), waited)._asdict()
+        return drain_progress(self._running.parts, self._named_systems(request), waited)._asdict()
 
-    def undrain(request: Mapping[str, Any]) -> Deferred[bool]:
-        return in_time(running.parts.reconciler.failback.undrain(systems(request)))
+    def undrain(self, request: Mapping[str, Any]) -> Deferred[bool]:
+        """End a drain; the result says whether that will survive a restart."""
+        durable = self._running.parts.reconciler.failback.undrain(self._named_systems(request))
+        return self._with_deadline(durable)
 
-    def in_time(durable: Deferred[bool]) -> Deferred[bool]:
-        """Answer "not durable" before the client gives up on a change that is in effect."""
-        if durable.called:
-            return durable
-        answer: Deferred[bool] = Deferred()
-        durable.chainDeferred(answer)
-        return answer.addTimeout(DURABLE_WITHIN, running.parts.clock, lambda *_: False)
-
-    def pause(request: Mapping[str, Any]) -> dict[str, Any]:
+    def pause(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Freeze the health results for `seconds`; `serves` says whether a claim is affected."""
         seconds = request.get("seconds", pauses.DEFAULT)
         if type(seconds) not in (int, float) or not 1 <= seconds <= pauses.LONGEST:
             raise BadRequest(f"A pause lasts between 1 s and 7 days, not {seconds!r} s.")
-        if not running.parts.reconciler.systems:
+        reconciler = self._running.parts.reconciler
+        if not reconciler.systems:
             raise BadRequest("This node is an arbiter: it has no systems.")
-        reconciler = running.parts.reconciler
-        paused = reconciler.pauses.begin(systems(request), seconds)
+        paused = reconciler.pauses.begin(self._named_systems(request), seconds)
         serves = any(reconciler.systems[name].claims() for name in paused)
         return {"systems": paused, "seconds": seconds, "serves": serves}
 
-    def systems(request: Mapping[str, Any]) -> list[str] | None:
-        """Return the system named in the request, or None for the whole node."""
-        known = running.parts.reconciler.systems
-        system = request.get("system")
-        if system is None:
-            return None
-        refuse_node(system)
-        if not known:
-            raise BadRequest("This node is an arbiter: it has no systems.")
-        if not isinstance(system, str) or system not in known:
-            listed = ", ".join(known)
-            raise BadRequest(f"This node has no system {system!r}. Its systems: {listed}.")
-        return [system]
+    def resume(self, request: Mapping[str, Any]) -> list[str]:
+        """End a pause, and return the systems that were paused."""
+        return self._running.parts.reconciler.pauses.end(self._named_systems(request))
 
-    def refuse_node(name: object) -> None:
-        """Refuse a node's ID in the place of a system, and say how to select that node."""
-        config = running.parts.config
-        if isinstance(name, str) and name in config.servers and name not in config.systems:
-            where = "this one" if name == config.id else f"{config.id}; run it on {name} instead"
-            raise BadRequest(
-                f"{not_a_system(name)}. The command takes no node: it acts on the node where it"
-                f" runs, which is {where}."
-            )
-
-    def release(request: Mapping[str, Any]) -> None:
-        system, datum = (_text(request, name) for name in ("system", "datum"))
+    def release(self, request: Mapping[str, Any]) -> None:
+        """Abandon the programs that hold up a data point, or else drop the claim on it."""
+        system = _text(request, "system")
+        datum = _text(request, "datum")
         if request.get("force") is not True:
             raise CannotRelease(
                 f"Dropping this claim lets another node acquire {system}: {datum} immediately."
                 " Make sure that the resource is stopped on this node, then repeat with --force."
             )
-        abandoned = [one.abandon(system, datum) for one in programs()]
-        if not any(abandoned):
-            if system not in running.parts.reconciler.claims():  # they can outlast their system
-                refuse_node(system)
-            running.parts.reconciler.force_release(system, datum)
+        abandoned = [programs.abandon(system, datum) for programs in self._program_queues()]
+        if any(abandoned):
+            return
+        reconciler = self._running.parts.reconciler
+        if system not in reconciler.claims():  # a claim can outlast its system
+            self._refuse_node_id(system)
+        reconciler.force_release(system, datum)
 
-    def confirm_down(request: Mapping[str, Any]) -> None:
+    def confirm_down(self, request: Mapping[str, Any]) -> None:
+        """Declare the nodes in `ids` down, and log the operator's name, which is in `by`."""
         ids = request.get("ids")
         if not isinstance(ids, list) or not ids or not all(isinstance(id, str) for id in ids):
             raise BadRequest(f"ids must be a non-empty list of node IDs, not {ids!r}.")
@@ -123,26 +133,51 @@ def commands(
                 " Make sure that each named node is powered off or permanently isolated, then"
                 " repeat with --force."
             )
-        by = _text(request, "by")
-        running.parts.membership.confirm_down(ids)
-        text = f"{by} ran confirm-down on this node for {named}"
-        running.parts.membership_log.warn("confirmed-down", text)
+        operator = _text(request, "by")
+        self._running.parts.membership.confirm_down(ids)
+        text = f"{operator} ran confirm-down on this node for {named}"
+        self._running.parts.membership_log.warn("confirmed-down", text)
 
-    return {
-        "status": lambda request: status(running.parts),
-        "where": lambda request: where(running.parts, _text(request, "what")),
-        "events": lambda request: read_events(running.parts.events, running.parts.clock, request),
-        "retry": retry,
-        "drain": drain,
-        "drain-progress": progress,
-        "undrain": undrain,
-        "pause": pause,
-        "resume": lambda request: running.parts.reconciler.pauses.end(systems(request)),
-        "release": release,
-        "confirm-down": confirm_down,
-        "reload": lambda request: reload(),
-        **further,
-    }
+    def _program_queues(self) -> list[ProgramControl]:
+        return [self._running.parts.state_hooks, *self._running.parts.notifiers]
+
+    def _with_deadline(self, durable: Deferred[bool]) -> Deferred[bool]:
+        """Return the result of a disk write, or False if it takes more than `DURABLE_WITHIN`.
+
+        The change is in effect either way, so the client must get an answer before it gives up.
+        """
+        if durable.called:
+            return durable
+        answer: Deferred[bool] = Deferred()
+        durable.chainDeferred(answer)
+        return answer.addTimeout(DURABLE_WITHIN, self._running.parts.clock, lambda *_: False)
+
+    def _named_systems(self, request: Mapping[str, Any]) -> list[str] | None:
+        """Return the system named in the request as a list, or None for the whole node.
+
+        :raises BadRequest: this node has no such system.
+        """
+        local_systems = self._running.parts.reconciler.systems
+        system = request.get("system")
+        if system is None:
+            return None
+        self._refuse_node_id(system)
+        if not local_systems:
+            raise BadRequest("This node is an arbiter: it has no systems.")
+        if not isinstance(system, str) or system not in local_systems:
+            listed = ", ".join(local_systems)
+            raise BadRequest(f"This node has no system {system!r}. Its systems: {listed}.")
+        return [system]
+
+    def _refuse_node_id(self, name: object) -> None:
+        """Refuse a node's ID in the place of a system, and say how to select that node."""
+        config = self._running.parts.config
+        if isinstance(name, str) and name in config.servers and name not in config.systems:
+            node = "this one" if name == config.id else f"{config.id}; run it on {name} instead"
+            raise BadRequest(
+                f"{not_a_system(name)}. The command takes no node: it acts on the node where it"
+                f" runs, which is {node}."
+            )
 
 
 def _text(request: Mapping[str, Any], name: str) -> str:

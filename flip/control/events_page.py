@@ -43,10 +43,10 @@ def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) 
     events = log.after(int(after))
     if events or not wait:
         return succeed(_page(events, int(after)))
-    return _next(log, clock, int(after), min(wait, LONGEST_WAIT))
+    return _await_page(log, clock, int(after), min(wait, LONGEST_WAIT))
 
 
-def _next(log: EventLog, clock: IReactorTime, after: int, wait: float) -> Deferred[Answer]:
+def _await_page(log: EventLog, clock: IReactorTime, after: int, wait: float) -> Deferred[Answer]:
     """Wait up to `wait` seconds for an event that follows `after`, then return the page."""
     answer: Deferred[Answer] = Deferred()
     timers = Timers(clock)
@@ -62,11 +62,12 @@ def _next(log: EventLog, clock: IReactorTime, after: int, wait: float) -> Deferr
 
 
 def _page(events: list[Event], after: int) -> Answer:
-    named = 0
+    """Return the first events that fit `MOST_DATA`; `after` is the cursor if there are none."""
+    data_points = 0
     shown: list[Event] = []
     for event in events:
-        named += len(event.about.data)
-        if shown and named > MOST_DATA:
+        data_points += len(event.about.data)
+        if shown and data_points > MOST_DATA:
             break
         shown.append(event)
     return {"events": [plain(event) for event in shown], "after": shown[-1].id if shown else after}

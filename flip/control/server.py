@@ -49,7 +49,7 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
     transport: Any  # mypy cannot check zope interfaces here
 
     def __init__(self) -> None:
-        self._asked = False
+        self._has_request = False
 
     def callLater(self, period: float, func: Callable[[], None]) -> Any:
         """Schedule the timeouts of `TimeoutMixin` on the factory's clock."""
@@ -67,19 +67,19 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
         self.transport.abortConnection()
 
     def lineReceived(self, line: bytes) -> None:
-        if self._asked:
+        if self._has_request:
             return
-        self._asked = True
+        self._has_request = True
         self.setTimeout(None)  # commands have no time limit
         answer = maybeDeferred(self.factory.run, line)
         answer.addCallback(lambda result: {"ok": True, "result": result})
         self._answer(answer)
 
     def lineLengthExceeded(self, line: bytes) -> None:
-        if self._asked:
+        if self._has_request:
             self.transport.abortConnection()
             return
-        self._asked = True
+        self._has_request = True
         error = BadRequest(f"The size limit is {self.MAX_LENGTH} bytes.")
         self._answer(fail(error))
 
@@ -139,8 +139,8 @@ class ControlFactory(Factory):
             raise BadRequest('Expected an object like {"command": "status"}.')
         name = request.pop("command", None)
         if not isinstance(name, str) or name not in self._commands:
-            known = ", ".join(sorted(self._commands))
-            raise BadRequest(f"Unknown command {name!r}. Valid commands: {known}")
+            valid = ", ".join(sorted(self._commands))
+            raise BadRequest(f"Unknown command {name!r}. Valid commands: {valid}")
         return self._commands[name](request)
 
 
@@ -172,10 +172,10 @@ class ControlService(Service):
         :raises CannotListen: the socket is in use or cannot be created.
         """
         self._port = self._listen(self._path)
-        self._advertise(self._path)
+        self._create_link(self._path)
         super().startService()
 
-    def _advertise(self, path: Path) -> None:
+    def _create_link(self, path: Path) -> None:
         if self._directory is None:
             return
         try:
@@ -201,7 +201,10 @@ class ControlService(Service):
         """Return the directories that `moving` to a path would change."""
         if path == self._path:
             return []
-        return list(filter(None, (self._path.parent, path.parent, self._directory)))
+        directories = [self._path.parent, path.parent]
+        if self._directory is not None:
+            directories.append(self._directory)
+        return directories
 
     @contextmanager
     def moving(self, path: Path) -> Iterator[None]:
@@ -218,30 +221,30 @@ class ControlService(Service):
         except BaseException:
             port.stopListening()
             raise
-        self._withdraw()
+        self._remove_link()
         former = self._port
         self._port = port
         self._path = path
-        self._advertise(path)
+        self._create_link(path)
         if former is not None:
-            maybeDeferred(former.stopListening).addErrback(self._missed)
+            maybeDeferred(former.stopListening).addErrback(self._socket_was_removed)
 
     def stopService(self) -> Deferred[None]:
         super().stopService()
         for connection in list(self._factory.connections):
             connection.transport.loseConnection()
-        self._withdraw()
+        self._remove_link()
         if self._port is None:
             return succeed(None)
         port = self._port
         self._port = None
-        return maybeDeferred(port.stopListening).addErrback(self._missed)
+        return maybeDeferred(port.stopListening).addErrback(self._socket_was_removed)
 
-    def _withdraw(self) -> None:
+    def _remove_link(self) -> None:
         if self._directory is not None:
             remove_link(self._directory, self._path)
 
-    def _missed(self, failure: Failure) -> None:
+    def _socket_was_removed(self, failure: Failure) -> None:
         failure.trap(FileNotFoundError)
         _log.warn("control socket {path} was removed by a different process", path=self._path)
 

@@ -36,13 +36,15 @@ def directories(environ: Mapping[str, str], user: int) -> list[Path]:
     """Return the directories to search; the user's own nodes register in the first one."""
     if VARIABLE in environ:
         return [Path(environ[VARIABLE])] if environ[VARIABLE] else []
-    own = run_directory(environ, user)
-    if own is None:
+    user_directory = run_directory(environ, user)
+    if user_directory is None:
         from tempfile import gettempdir  # slow to import
 
-        own = Path(gettempdir(), f"flip-{user}")
-    common = run_directory({}, 0)
-    return [own] if common in (own, None) else [own, common]
+        user_directory = Path(gettempdir(), f"flip-{user}")
+    system_directory = run_directory({}, 0)
+    if system_directory is None or system_directory == user_directory:
+        return [user_directory]
+    return [user_directory, system_directory]
 
 
 def create_link(directory: Path, control: Path) -> None:
@@ -77,17 +79,17 @@ def _link(directory: Path, control: Path) -> Path:
 
 def discover(places: Iterable[Path], user: int) -> DiscoveredSockets:
     """Find the control sockets in the given directories, skipping untrusted directories."""
-    found = DiscoveredSockets([], [])
+    sockets = DiscoveredSockets([], [])
     for directory in places:
         with suppress(OSError):  # the directory is missing, or this user may not read it
             if not _trusted(directory, user):
                 continue
             for path in sorted(directory.iterdir()):
                 if path.suffix == LINK and path.is_symlink():
-                    _try(path.readlink(), found)
+                    _classify(path.readlink(), sockets)
                 elif path.suffix == SOCKET:
-                    _try(path, found)
-    return found
+                    _classify(path, sockets)
+    return sockets
 
 
 def _trusted(directory: Path, user: int) -> bool:
@@ -96,8 +98,9 @@ def _trusted(directory: Path, user: int) -> bool:
     return owned or not directory.parent.stat().st_mode & stat.S_IWOTH
 
 
-def _try(control: Path, found: DiscoveredSockets) -> None:
-    if control in found.answering or control in found.silent:
+def _classify(control: Path, sockets: DiscoveredSockets) -> None:
+    """Add a socket to the answering or the silent ones, unless it is listed or does not exist."""
+    if control in sockets.answering or control in sockets.silent:
         return
     try:
         answering = is_listening(control)
@@ -105,4 +108,7 @@ def _try(control: Path, found: DiscoveredSockets) -> None:
         return
     except OSError:
         answering = False
-    (found.answering if answering else found.silent).append(control)
+    if answering:
+        sockets.answering.append(control)
+    else:
+        sockets.silent.append(control)
