@@ -89,8 +89,10 @@ class Connections:
         """Add a connection, and abort one if the limit is exceeded."""
         self._open[connection] = getattr(connection.transport.getPeer(), "host", "")
         if len(self._open) > self._most:
-            ((greedy, _),) = Counter(self._open.values()).most_common(1)
-            oldest = next(one for one, host in self._open.items() if host == greedy)
+            ((busiest_host, _),) = Counter(self._open.values()).most_common(1)
+            oldest = next(
+                candidate for candidate, host in self._open.items() if host == busiest_host
+            )
             self.discard(oldest)
             oldest.abort()
 
@@ -149,18 +151,18 @@ class ResponseProducer:
 
     def __init__(self, request: Request, body: bytes) -> None:
         self._request = request
-        self._left = memoryview(body)
+        self._unsent = memoryview(body)
         self._paused = False
         request.registerProducer(self, True)
 
     def resumeProducing(self) -> None:
         """Write until the body is complete or the transport's buffer is full."""
         self._paused = False
-        while self._left and not self._paused:
-            piece = self._left[:PIECE]
-            self._left = self._left[PIECE:]
+        while self._unsent and not self._paused:
+            piece = self._unsent[:PIECE]
+            self._unsent = self._unsent[PIECE:]
             self._request.write(bytes(piece))
-        if not self._left:
+        if not self._unsent:
             self._request.unregisterProducer()
             self._request.finish()
 

@@ -39,29 +39,33 @@ def events(
 
     :raises BadRequest: a parameter is unknown or invalid.
     """
-    asked = {name.decode("latin-1"): values[-1] for name, values in request.args.items()}
-    for name in asked.keys() - FIELDS:
+    parameters = {name.decode("latin-1"): values[-1] for name, values in request.args.items()}
+    if unknown := parameters.keys() - FIELDS:
+        name = next(iter(unknown))
         raise BadRequest(f"Unknown parameter {name!r}. Valid parameters: {', '.join(FIELDS)}.")
-    which = {name: _number(name, value) for name, value in asked.items()}
-    last = request.getHeader(b"Last-Event-ID")
-    start = which if last is None else {"after": _number("Last-Event-ID", last)}
+    selection = {name: _number(name, value) for name, value in parameters.items()}
+    last_event_id = request.getHeader(b"Last-Event-ID")
+    start = (
+        selection if last_event_id is None else {"after": _number("Last-Event-ID", last_event_id)}
+    )
     if request.method == b"GET" and STREAM in (request.getHeader(b"Accept") or b""):
         return EventStream(clock, node.events, _position(node.events, start))
-    return read_events(node.events, clock, which or {"last": PAGE}).addCallback(in_json)
+    return read_events(node.events, clock, selection or {"last": PAGE}).addCallback(in_json)
 
 
-def _position(log: EventLog, which: Mapping[str, float]) -> int | None:
+def _position(log: EventLog, selection: Mapping[str, float]) -> int | None:
     """Return the event ID that a stream starts after, with the precedence of `read_events`."""
-    if "last" in which:
-        recent = log.last(int(which["last"]))
+    if "last" in selection:
+        recent = log.last(int(selection["last"]))
         return recent[0].id - 1 if recent else None
-    if "since" in which:
-        return log.since(which["since"])
-    return int(which["after"]) if "after" in which else None
+    if "since" in selection:
+        return log.since(selection["since"])
+    return int(selection["after"]) if "after" in selection else None
 
 
 def _number(name: str, text: bytes) -> float:
-    value: float = -1
+    """Parse a parameter as a whole number; only `since` may have a fraction."""
+    value: float = -1  # out of range, so that text that is no number is refused below
     with suppress(ValueError):  # int() also rejects numbers with thousands of digits
         if text.isdigit():
             value = int(text)

@@ -123,36 +123,36 @@ class Metrics:
         yield InfoMetricFamily(
             "flip", "Version of the running node.", {"version": status["version"]}
         )
-        yield from _node(status)
-        yield from _members(status["members"])
-        yield from _data(status)
-        yield _checks(status)
+        yield from _node_metrics(status)
+        yield from _member_metrics(status["members"])
+        yield from _system_metrics(status)
+        yield _check_metric(status)
         yield from self._moves.families(node.config.systems)
-        yield from _traffic(status["traffic"])
-        yield _durations(
+        yield from _traffic_metrics(status["traffic"])
+        yield _histogram(
             "flip_probe_round_trip_seconds",
             "Round-trip time of direct probes.",
             {(): node.membership.quorum_tracker.round_trips},
         )
-        yield _durations(
+        yield _histogram(
             "flip_event_loop_lag_seconds",
             "Event loop lag, sampled at least twice a second.",
             {(): node.membership.lag_monitor.lateness},
         )
         no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
-        yield _durations(
+        yield _histogram(
             "flip_hook_duration_seconds",
             "Duration of completed hook runs.",
             {
-                (name, event, "ok" if succeeded else "failed"): took
+                (name, event, "ok" if succeeded else "failed"): durations
                 for name, reconciler in node.reconciler.systems.items()
-                for (event, succeeded), took in {**no_runs, **reconciler.durations}.items()
+                for (event, succeeded), durations in {**no_runs, **reconciler.durations}.items()
             },
             ("system", "event", "result"),
         )
 
 
-def _node(status: NodeStatus) -> Iterator[Any]:
+def _node_metrics(status: NodeStatus) -> Iterator[Any]:
     gauges = (
         ("flip_uptime_seconds", "Time since the node started.", status["uptime"]),
         ("flip_in_touch", "1 if the node has quorum, otherwise 0.", status["in_touch"]),
@@ -168,14 +168,14 @@ def _node(status: NodeStatus) -> Iterator[Any]:
     )
     for name, help_text, value in gauges:
         yield GaugeMetricFamily(name, help_text, value=float(value))
-    found = Counter[str](problem["severity"] for problem in status["troubles"])
+    counts = Counter[str](problem["severity"] for problem in status["troubles"])
     problems = GaugeMetricFamily(
         "flip_troubles", "Current problems by severity.", labels=["severity"]
     )
     for severity in Severity:
         if severity is not Severity.OK:
             label = severity.name.lower()
-            problems.add_metric([label], found[label])
+            problems.add_metric([label], counts[label])
     yield problems
     labels = ["code", "severity", "subject"]
     active = GaugeMetricFamily("flip_alarm", "1 while the alarm is active.", labels=labels)
@@ -184,7 +184,7 @@ def _node(status: NodeStatus) -> Iterator[Any]:
     yield active
 
 
-def _members(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
+def _member_metrics(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
     states = [member["state"] for member in members.values()]
     family = GaugeMetricFamily("flip_members", "Nodes by membership state.", labels=["state"])
     for state in State:
@@ -198,58 +198,58 @@ def _members(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
     yield votes
 
 
-def _data(status: NodeStatus) -> Iterator[Any]:
+def _system_metrics(status: NodeStatus) -> Iterator[Any]:
     local = status["systems"].items()
     cluster = status["data"].items()
-    for name, help_text, found in (
+    for name, help_text, values in (
         (
             "flip_wanted",
             "Data points that the placement assigns to this node.",
-            {system: len(one["wanted"]) for system, one in local},
+            {system: len(fields["wanted"]) for system, fields in local},
         ),
         (
             "flip_held",
             "Data points that this node holds.",
-            {system: len(one["held"]) for system, one in local},
+            {system: len(fields["held"]) for system, fields in local},
         ),
         (
             "flip_failed",
             "Data points whose last hook failed on this node.",
-            {system: len(one["failed"]) for system, one in local},
+            {system: len(fields["failed"]) for system, fields in local},
         ),
         (
             "flip_penalty",
             "Sum of the penalties of this node's failing health checks.",
-            {system: one["penalty"] for system, one in local},
+            {system: fields["penalty"] for system, fields in local},
         ),
         (
             "flip_pause_remaining_seconds",
             "Time until the operator's pause on this node ends; 0 without one.",
-            {system: one["paused"] or 0 for system, one in local},
+            {system: fields["paused"] or 0 for system, fields in local},
         ),
         (
             "flip_unserved",
             "Data points without an owner.",
-            {system: len(one["unserved"]) for system, one in cluster},
+            {system: len(fields["unserved"]) for system, fields in cluster},
         ),
         (
             "flip_served_twice",
             "Data points with more than one owner (split brain).",
-            {system: len(one["twice"]) for system, one in cluster},
+            {system: len(fields["twice"]) for system, fields in cluster},
         ),
         (
             "flip_data_points",
             "Configured data points.",
-            {system: one["points"] for system, one in cluster},
+            {system: fields["points"] for system, fields in cluster},
         ),
     ):
         family = GaugeMetricFamily(name, help_text, labels=["system"])
-        for system, count in found.items():
+        for system, count in values.items():
             family.add_metric([system], count)
         yield family
 
 
-def _checks(status: NodeStatus) -> Any:
+def _check_metric(status: NodeStatus) -> Any:
     family = GaugeMetricFamily(
         "flip_check_passing",
         "1 if the health check passes on this node, 0 if it fails.",
@@ -262,7 +262,7 @@ def _checks(status: NodeStatus) -> Any:
     return family
 
 
-def _traffic(traffic: Mapping[str, int]) -> Iterator[Any]:
+def _traffic_metrics(traffic: Mapping[str, int]) -> Iterator[Any]:
     for name, help_text, key in (
         ("flip_datagrams_sent", "Datagrams sent to peers.", "sent"),
         ("flip_datagrams_received", "Datagrams received from peers.", "received"),
@@ -283,15 +283,16 @@ def _snake(name: str) -> str:
     return "".join(f"_{char.lower()}" if char.isupper() else char for char in name).lstrip("_")
 
 
-def _durations(
+def _histogram(
     name: str,
     help_text: str,
-    found: Mapping[tuple[str, ...], Durations],
+    histograms: Mapping[tuple[str, ...], Durations],
     labels: tuple[str, ...] = (),
 ) -> Any:
+    """Return a histogram family; `histograms` has the durations for each set of label values."""
     family = HistogramMetricFamily(name, help_text, labels=labels)
     limits = [*map(str, BOUNDS), "+Inf"]
-    for values, took in found.items():
-        buckets = list(zip(limits, accumulate(took.counts), strict=True))
-        family.add_metric(values, buckets, took.total)
+    for values, durations in histograms.items():
+        buckets = list(zip(limits, accumulate(durations.counts), strict=True))
+        family.add_metric(values, buckets, durations.total)
     return family

@@ -46,20 +46,21 @@ class TimedCache(Generic[Made]):
 
     def __init__(self, clock: IReactorTime, make: Callable[[], Made]) -> None:
         self._clock = clock
-        self._make = make
-        self._made: Made | None = None
+        self._compute = make
+        self._value: Made | None = None
 
     def __call__(self) -> Made:
-        made = self._made
-        if made is None:
+        value = self._value
+        if value is None:
             began = self._clock.seconds()
-            self._made = made = self._make()
+            value = self._compute()
+            self._value = value
             took = self._clock.seconds() - began
             self._clock.callLater(max(BRIEF, SHARE * took), self._forget)
-        return made
+        return value
 
     def _forget(self) -> None:
-        self._made = None
+        self._value = None
 
 
 class AnswerQueue:
@@ -76,11 +77,12 @@ class AnswerQueue:
 
     def answer(self, request: Request, make: Callable[[], Response]) -> Deferred[Response]:
         """Queue a request, and return a Deferred that fires with the result of `make`."""
-        entry = (Deferred[Response](), make)
+        response = Deferred[Response]()
+        entry = (response, make)
         self._waiting.append(entry)
         request.notifyFinish().addErrback(lambda _: self._leave(entry))
         self._process_next()
-        return entry[0]
+        return response
 
     def _leave(self, entry: tuple[Deferred[Response], Callable[[], Response]]) -> None:
         if entry in self._waiting:
@@ -91,6 +93,6 @@ class AnswerQueue:
             return
         answer, make = self._waiting.popleft()
         began = self._clock.seconds()
-        made = maybeDeferred(make)
+        result = maybeDeferred(make)
         self._timers.start(SHARE * (self._clock.seconds() - began), self._process_next)
-        made.chainDeferred(answer)
+        result.chainDeferred(answer)

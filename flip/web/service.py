@@ -63,22 +63,23 @@ class WebService(Service):
         """Listen unless already listening, update the alarms, and repeat while that is needed."""
         self._timers.clear()
         http = self._http
-        unavailable = None
-        unusable = None
+        listen_problem = None
+        tls_problem = None
         if http is not None and self._listener is None:
             try:
                 self._listener = self._listen(http)
             except TlsFileUnusable as error:
-                unusable = f"the HTTPS API is unavailable: {error.details}"
+                tls_problem = f"the HTTPS API is unavailable: {error.details}"
             except CannotListen as error:
-                unavailable = f"the HTTP API is unavailable: {error.details}"
+                listen_problem = f"the HTTP API is unavailable: {error.details}"
             else:
                 self._listener.site.begin()
         if http is not None and http.tls is not None and self._listener is not None:
-            unusable = self._listener.wrapped.credentials.problem()
+            tls_problem = self._listener.wrapped.credentials.problem()
         alarms = self._node.parts.alarms
-        alarms.set(AlarmCode.HTTP_UNAVAILABLE, unavailable)
-        alarms.set(AlarmCode.TLS_UNUSABLE, unusable)
+        alarms.set(AlarmCode.HTTP_UNAVAILABLE, listen_problem)
+        alarms.set(AlarmCode.TLS_UNUSABLE, tls_problem)
+        # Try to listen again, or check the TLS files again.
         if http is not None and (self._listener is None or http.tls is not None):
             self._timers.start(RETRY, self._maintain)
 
@@ -137,9 +138,11 @@ class WebService(Service):
 
     @contextmanager
     def _replacing(self, http: Http | None) -> Iterator[None]:
+        """Prepare a listener for `http` before the block, and switch to it unless that raises."""
         before = self._http
         listener = self._listener
         if http and before and listener and http.place == before.place:
+            # The address is the same, so keep the socket and replace only the site.
             successor = self._site(http)
             yield
             listener.site.close()
@@ -159,6 +162,7 @@ class WebService(Service):
         self._listener = opened
 
     def _resume(self, listener: RateLimitedFactory) -> None:
+        """Let a suspended listener accept connections again, after a failed reload."""
         if listener is not self._listener:  # the service stopped during the reload
             return
         try:
@@ -180,6 +184,7 @@ class WebService(Service):
 class RateLimitedFactory(ServerFactory):
     """A factory that limits each client's connection rate, and whose site can be replaced.
 
+    :ivar port: the listening port; the service sets it.
     :ivar wrapped: builds the protocols: the site itself, or the TLS factory around it.
     """
 
@@ -189,15 +194,15 @@ class RateLimitedFactory(ServerFactory):
     def __init__(self, clock: IReactorTime, site: Any, wrapped: Any) -> None:
         self.site = site
         self.wrapped = wrapped
-        self._new: Counter[str] = Counter()
+        self._recent_connections: Counter[str] = Counter()
         self._timers = Timers(clock)
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
         """Return a protocol of the current site, or None to reject a client over its limits."""
-        self._timers.ensure(WINDOW, self._new.clear)
+        self._timers.ensure(WINDOW, self._recent_connections.clear)
         host = getattr(addr, "host", "")
-        self._new[host] += 1
-        if self._new[host] > MOST_NEW:
+        self._recent_connections[host] += 1
+        if self._recent_connections[host] > MOST_NEW:
             if not self._timers.pending(self.port.startReading):
                 self.port.stopReading()
                 self._timers.start(ACCEPT_PAUSE, self.port.startReading)

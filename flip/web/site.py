@@ -46,7 +46,7 @@ FILES = (
 Page = Callable[[Request], Answered]
 
 
-def _same(make: Callable[[], Response]) -> Page:
+def _ignoring_request(make: Callable[[], Response]) -> Page:
     """Return a handler whose response does not depend on the request."""
     return lambda request: make()
 
@@ -88,13 +88,13 @@ class Site:
         self._metrics = _metrics(running, self._status)
         self._pages: Mapping[bytes, Page] = {
             **_files(),
-            b"/v1/status": _same(TimedCache(clock, lambda: in_json(self._status()))),
+            b"/v1/status": _ignoring_request(TimedCache(clock, lambda: in_json(self._status()))),
             b"/v1/where": self._where,
             b"/v1/events": lambda request: events(request, running.parts, clock),
-            b"/v1/health": _same(TimedCache(clock, self._health)),
-            b"/v1/ready": _same(self._ready),
-            b"/v1/openapi.json": _same(TimedCache(clock, lambda: in_json(document()))),
-            b"/metrics": _same(TimedCache(clock, self._metrics_page)),
+            b"/v1/health": _ignoring_request(TimedCache(clock, self._health)),
+            b"/v1/ready": _ignoring_request(self._ready),
+            b"/v1/openapi.json": _ignoring_request(TimedCache(clock, lambda: in_json(document()))),
+            b"/metrics": _ignoring_request(TimedCache(clock, self._metrics_page)),
         }
 
     @property
@@ -133,8 +133,8 @@ class Site:
             return refusal(HTTPStatus.MISDIRECTED_REQUEST, message)
         page = self._pages.get(request.path)
         if page is None:
-            known = ", ".join(path.decode() for path in self.paths)
-            return refusal(HTTPStatus.NOT_FOUND, f"Not found. Available paths: {known}.")
+            available = ", ".join(path.decode() for path in self.paths)
+            return refusal(HTTPStatus.NOT_FOUND, f"Not found. Available paths: {available}.")
         methods = (*METHODS, b"OPTIONS") if request.path in PROBES else METHODS
         if request.method not in methods:
             request.setHeader(b"Allow", b", ".join(methods))
@@ -153,7 +153,7 @@ class Site:
         if len(hosts) != 1:
             return False
         name = hosts[0].decode("latin-1").lower()
-        if not name.endswith("]"):
+        if not name.endswith("]"):  # remove the port, but no part of an IPv6 address
             name = name.rpartition(":")[0] or name
         if name in {"localhost", self._node.parts.config.id.lower(), *self._http.names}:
             return True
@@ -171,19 +171,20 @@ class Site:
 
     def _health(self) -> Response:
         """Return the problems that this node sees, with status 503 if there are any."""
-        found = self._status()["troubles"]
-        code = HTTPStatus.SERVICE_UNAVAILABLE if found else HTTPStatus.OK
-        return in_json({"well": not found, "troubles": found}, code)
+        problems = self._status()["troubles"]
+        code = HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK
+        return in_json({"well": not problems, "troubles": problems}, code)
 
     def _where(self, request: Request) -> Deferred[Response]:
         """Return the current and the next owner of a data point."""
         try:
-            [(name, [what])] = request.args.items()
-            asked = {name: what.decode()}[b"what"]
+            [_] = request.args  # raises ValueError unless there is exactly one
+            [value] = request.args[b"what"]
+            what = value.decode()
         except (ValueError, KeyError):
             text = "Expected one parameter, what: a data point, system or node, in UTF-8."
             raise BadRequest(text) from None
-        return self._queue.answer(request, lambda: in_json(where(self._node.parts, asked)))
+        return self._queue.answer(request, lambda: in_json(where(self._node.parts, what)))
 
     def _ready(self) -> Response:
         """Return whether this node is ready, with status 503 if it is not."""

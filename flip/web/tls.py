@@ -53,19 +53,19 @@ class Credentials:
 
     def __init__(self, tls: Tls) -> None:
         self._tls = tls
-        self._seen = self._versions()
+        self._seen_versions = self._versions()
         self._context, self._certificate = _load(tls)
         self._error: str | None = None
 
     def getContext(self) -> SSL.Context:
         """Return the context for a new connection."""
-        if self._versions() != self._seen:
+        if self._versions() != self._seen_versions:
             self._reload()
         return self._context
 
     def problem(self) -> str | None:
         """Check the files; describe a failed renewal or a certificate that is not valid now."""
-        if self._error is not None or self._versions() != self._seen:
+        if self._error is not None or self._versions() != self._seen_versions:
             self._reload()
         if self._error is not None:
             return f"TLS renewal failed, so the previous files stay in use: {self._error}"
@@ -79,7 +79,7 @@ class Credentials:
         )
 
     def _reload(self) -> None:
-        self._seen = self._versions()
+        self._seen_versions = self._versions()
         try:
             self._context, self._certificate = _load(self._tls)
         except TlsFileUnusable as error:
@@ -130,8 +130,9 @@ def _reading(setting: str, file: Path, expected: str) -> Iterator[bytes]:
 
 
 def _version(file: Path) -> tuple[int, int, int] | None:
+    """Return a value that changes when a file is changed or replaced; None if it is missing."""
     try:
-        found = file.stat()
+        file_stat = file.stat()
     except OSError:
         return None
-    return found.st_ctime_ns, found.st_ino, found.st_size
+    return file_stat.st_ctime_ns, file_stat.st_ino, file_stat.st_size
