@@ -42,6 +42,7 @@ class NodeProcess(ProcessProtocol):
     :ivar ended: fires when the process has exited; never fails.
     :ivar end: a description of how the process exited; empty while it runs.
     :ivar expected: whether the demo has stopped the process or is about to.
+    :ivar clean: whether the process exited with status 0, or by SIGTERM after a shutdown.
     """
 
     transport: Any
@@ -74,13 +75,19 @@ class Cluster:
     """The demo's nodes and the links between them.
 
     :param reactor: provides processes, threads, UDP, TCP and time.
+    :ivar links: the relay for each pair of sender and receiver.
     :ivar deaths: the times at which each node was killed, in wall-clock nanoseconds.
     """
 
     def __init__(self, reactor: Any, workspace: Workspace) -> None:
         self.workspace = workspace
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
-        self.links = {(a, b): Relay(reactor) for a in IDS for b in IDS if a != b}
+        self.links = {
+            (sender, receiver): Relay(reactor)
+            for sender in IDS
+            for receiver in IDS
+            if sender != receiver
+        }
         self._reactor = reactor
         self._ports: dict[str, int] = {}
         self._nodes: dict[str, NodeProcess] = {}
@@ -119,13 +126,13 @@ class Cluster:
         node.expected = True
         began = self._reactor.seconds()
         node.send(signal.SIGTERM)
-        limit = self._reactor.callLater(STOP_LIMIT, node.send, signal.SIGKILL)
+        kill_timer = self._reactor.callLater(STOP_LIMIT, node.send, signal.SIGKILL)
         try:
             await _shared(node.ended)
-            late = not limit.active()
+            late = not kill_timer.active()
         finally:
-            if limit.active():
-                limit.cancel()
+            if kill_timer.active():
+                kill_timer.cancel()
         if late:
             raise DemoFailed(f"{id} did not exit within {STOP_LIMIT:.0f} s of SIGTERM.")
         if not node.clean:
@@ -150,8 +157,8 @@ class Cluster:
         for id, node in self._nodes.items():
             if node.end and not node.expected:
                 raise DemoFailed(f"{id} exited unexpectedly ({node.end}).")
-        asked = gatherResults([self._ask(id) for id in IDS], consumeErrors=True)
-        answers = await asked.addErrback(_first_error)
+        requests = gatherResults([self._ask(id) for id in IDS], consumeErrors=True)
+        answers = await requests.addErrback(_first_error)
         files = {id: self.workspace.files(id) for id in IDS}
         return Observation(dict(zip(IDS, answers, strict=True)), files)
 
@@ -165,13 +172,14 @@ class Cluster:
         await gatherResults([link.close() for link in self.links.values()])
 
     async def _start(self, id: str) -> None:
+        """Start a node and wait until it responds; try again if its port was taken."""
         for _ in range(PORT_TRIES):
-            begin = self._log_size(id)
+            log_offset = self._log_size(id)
             self._choose_port(id)
             node = self._nodes[id] = self._spawn(id)
             node.expected = True  # until the node responds, this method handles its exit
-            limit = self._reactor.seconds() + START_LIMIT
-            while not node.end and self._reactor.seconds() < limit:
+            deadline = self._reactor.seconds() + START_LIMIT
+            while not node.end and self._reactor.seconds() < deadline:
                 if await self._ask(id) is not None:
                     node.expected = False
                     return
@@ -179,7 +187,7 @@ class Cluster:
             if not node.end:
                 raise DemoFailed(f"{id} did not answer within {START_LIMIT:.0f} s of its start.")
             # Another program may have taken the port since it was chosen.
-            if not self._could_not_listen(id, begin):
+            if not self._could_not_listen(id, log_offset):
                 break
         raise DemoFailed(f"{id} did not start ({node.end}).")
 
@@ -189,8 +197,8 @@ class Cluster:
         for (_, receiver), link in self.links.items():
             if receiver == id:
                 link.destination = port
-        finds = {other: self.links[id, other].port for other in IDS if other != id}
-        self.workspace.configure(id, {id: port, **finds})
+        relay_ports = {peer: self.links[id, peer].port for peer in IDS if peer != id}
+        self.workspace.configure(id, {id: port, **relay_ports})
 
     def _spawn(self, id: str) -> NodeProcess:
         node = NodeProcess()
@@ -230,6 +238,7 @@ class Cluster:
             return 0
 
     def _could_not_listen(self, id: str, since: int) -> bool:
+        """Return whether the node's log reports `CannotListen` after the byte offset `since`."""
         logged = self.workspace.log(id).read_bytes()[since:].decode(errors="replace")
         return (CannotListen.__doc__ or "").strip() in logged
 
@@ -239,19 +248,19 @@ def environment(outer: Mapping[str, str]) -> dict[str, str]:
 
     Socket discovery is disabled, so that demo nodes and real nodes cannot find each other.
     """
-    inner = {name: value for name, value in outer.items() if not name.startswith("FLIP_")}
-    inner[VARIABLE] = ""
+    variables = {name: value for name, value in outer.items() if not name.startswith("FLIP_")}
+    variables[VARIABLE] = ""
     places = [
         os.path.abspath(place) for place in outer.get("PYTHONPATH", "").split(os.pathsep) if place
     ]
-    home = str(Path(flip.__file__).resolve().parent.parent)
+    package_root = str(Path(flip.__file__).resolve().parent.parent)
     # Site directories are already searched last. On PYTHONPATH they would precede the standard
     # library and could shadow its modules.
-    if home not in {*places, *site.getsitepackages(), site.getusersitepackages()}:
-        places.append(home)
+    if package_root not in {*places, *site.getsitepackages(), site.getusersitepackages()}:
+        places.append(package_root)
     if places:
-        inner["PYTHONPATH"] = os.pathsep.join(places)
-    return inner
+        variables["PYTHONPATH"] = os.pathsep.join(places)
+    return variables
 
 
 def _status(control: Path | None) -> dict[str, Any] | None:
@@ -284,14 +293,14 @@ def _free_port(preferred: int) -> int:
 
 def _shared(event: Deferred[None]) -> Deferred[None]:
     """Return a new Deferred that fires with `event`, which may have other waiters."""
-    mine: Deferred[None] = Deferred()
+    waiter: Deferred[None] = Deferred()
 
     def fire(_: None) -> None:
-        if not mine.called:
-            mine.callback(None)
+        if not waiter.called:
+            waiter.callback(None)
 
     event.addCallback(fire)
-    return mine
+    return waiter
 
 
 def _first_error(failure: Failure) -> Failure:

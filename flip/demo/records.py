@@ -42,20 +42,20 @@ def handoffs(runs: Iterable[HookRun], since: int) -> list[Handoff]:
 
     :param since: include only handovers completed after this time, in nanoseconds.
     """
-    found = []
+    handovers = []
     holders: dict[str, str] = {}
     released: dict[str, HookRun] = {}
     for run in sorted(runs, key=lambda run: run.ended):
         if run.event == "alive":
-            before = released.pop(run.datum, None)
-            if before is not None and before.node != run.node and run.ended > since:
-                gap = (run.ended - before.ended) / 1e9
-                found.append(Handoff(run.datum, before.node, run.node, gap))
+            release = released.pop(run.datum, None)
+            if release is not None and release.node != run.node and run.ended > since:
+                gap = (run.ended - release.ended) / 1e9
+                handovers.append(Handoff(run.datum, release.node, run.node, gap))
             holders[run.datum] = run.node
         elif holders.get(run.datum) == run.node:
             # Only the owner's `down` counts; other nodes run it too, as cleanup.
             released[run.datum] = run
-    return found
+    return handovers
 
 
 def overlaps(runs: Sequence[HookRun], deaths: Mapping[str, Sequence[int]]) -> list[str]:
@@ -67,26 +67,41 @@ def overlaps(runs: Sequence[HookRun], deaths: Mapping[str, Sequence[int]]) -> li
     :param deaths: the times at which each node was killed, in nanoseconds. A killed node stops
         counting as the owner of what it leaves behind.
     """
-    found = []
-    holders: dict[str, dict[str, int]] = {}
-    steps: list[tuple[int, str, str, str]] = [
-        (run.began, "alive", run.node, run.datum)
-        if run.event == "alive"
-        else (run.ended, "down", run.node, run.datum)
-        for run in runs
-    ]
-    steps += [(at, "death", node, "") for node, times in deaths.items() for at in times]
-    # At equal times, process releases before acquisitions.
-    for at, event, node, datum in sorted(steps, key=lambda step: (step[0], step[1] == "alive")):
-        if event == "death":
+    descriptions = []
+    holders: dict[str, dict[str, int]] = {}  # by data point, the time since which each node has it
+    for step in _ownership_steps(runs, deaths):
+        if step.event == "death":
             for held in holders.values():
-                held.pop(node, None)
-        elif event == "down":
-            holders.get(datum, {}).pop(node, None)
+                held.pop(step.node, None)
+        elif step.event == "down":
+            holders.get(step.datum, {}).pop(step.node, None)
         else:
-            held = holders.setdefault(datum, {})
-            others = [f"{other} for {(at - since) / 1e6:.1f} ms" for other, since in held.items()]
-            if node not in held and others:
-                found.append(f"{node} acquired {datum}, already held by {' and '.join(others)}")
-            held.setdefault(node, at)
-    return found
+            held = holders.setdefault(step.datum, {})
+            if held and step.node not in held:
+                others = " and ".join(
+                    f"{node} for {(step.at - since) / 1e6:.1f} ms" for node, since in held.items()
+                )
+                descriptions.append(f"{step.node} acquired {step.datum}, already held by {others}")
+            held.setdefault(step.node, step.at)
+    return descriptions
+
+
+class _Step(NamedTuple):
+    """A change of ownership at a time in nanoseconds: "alive", "down", or a node's "death"."""
+
+    at: int
+    event: str
+    node: str
+    datum: str = ""
+
+
+def _ownership_steps(runs: Sequence[HookRun], deaths: Mapping[str, Sequence[int]]) -> list[_Step]:
+    """Return the changes of ownership in time order; at equal times, releases come first."""
+    steps = []
+    for run in runs:
+        if run.event == "alive":
+            steps.append(_Step(run.began, "alive", run.node, run.datum))
+        else:
+            steps.append(_Step(run.ended, "down", run.node, run.datum))
+    steps += [_Step(at, "death", node) for node, times in deaths.items() for at in times]
+    return sorted(steps, key=lambda step: (step.at, step.event == "alive"))

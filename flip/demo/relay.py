@@ -30,7 +30,8 @@ class Relay:
     def __init__(self, reactor: Any) -> None:
         self.port = 0
         self.destination = 0
-        self.passed = self.dropped = 0
+        self.passed = 0
+        self.dropped = 0
         self.is_partitioned = False
         self.ends: set[_End] = set()
         self._reactor = reactor

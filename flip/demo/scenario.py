@@ -106,48 +106,53 @@ class Row:
 
     def differences(self, seen: Observation) -> list[str]:
         """Return every way in which the observation differs from this state."""
-        found = self.moved(seen)
+        messages = self.moved(seen)
         for id, expected in self.holds.items():
             status = seen.statuses[id]
             if expected is None or status is None:
                 continue
             if status["in_touch"] != self.connected:
                 must, does = ("must", "does not") if self.connected else ("must not", "does")
-                found.append(f"{id} {must} have quorum, but it {does}")
+                messages.append(f"{id} {must} have quorum, but it {does}")
             elif self.connected:
-                found += self._disagreements(id, status, seen)
-        return found
+                messages += self._disagreements(id, status, seen)
+        return messages
 
     def moved(self, seen: Observation) -> list[str]:
         """Return the differences in what each node holds, ignoring its view of its peers."""
-        found = []
+        messages = []
         for id, expected in self.holds.items():
             reported = seen.held(id)
             if expected is None:
                 if reported is not None:
-                    found.append(f"{id} must be dead, but it answers")
+                    messages.append(f"{id} must be dead, but it answers")
             elif reported is None:
-                found.append(f"{id} must hold {words(expected)}, but it does not answer")
+                messages.append(f"{id} must hold {words(expected)}, but it does not answer")
             elif reported != expected:
-                found.append(f"{id} must hold {words(expected)}; it reports {words(reported)}")
+                messages.append(f"{id} must hold {words(expected)}; it reports {words(reported)}")
             if expected is not None and seen.files[id] != expected:
-                made = words(seen.files[id])
-                found.append(f"{id} must hold {words(expected)}; its hooks have files for {made}")
-        return found
+                files = words(seen.files[id])
+                messages.append(
+                    f"{id} must hold {words(expected)}; its hooks have files for {files}"
+                )
+        return messages
 
     def _disagreements(self, id: str, status: Mapping[str, Any], seen: Observation) -> list[str]:
-        found = []
+        """Return how node `id` differs from this state in its readiness and its view."""
+        messages = []
         if not status["settled"]:
-            found.append(f"{id} is not ready")
-        for other, expected in self.holds.items():
-            member = status["members"][other]
+            messages.append(f"{id} is not ready")
+        for peer, expected in self.holds.items():
+            member = status["members"][peer]
             state = "down" if expected is None else "alive"
             if member["state"] != state:
-                found.append(f"{id} must see {other} as {state}; it reports {member['state']}")
-            if expected is not None and seen.claimed(id, other) != expected:
-                claimed = words(seen.claimed(id, other))
-                found.append(f"{id} must see {other} hold {words(expected)}; it reports {claimed}")
-        return found
+                messages.append(f"{id} must see {peer} as {state}; it reports {member['state']}")
+            if expected is not None and seen.claimed(id, peer) != expected:
+                claimed = words(seen.claimed(id, peer))
+                messages.append(
+                    f"{id} must see {peer} hold {words(expected)}; it reports {claimed}"
+                )
+        return messages
 
 
 def words(data: Sequence[str] | frozenset[str] | None) -> str:
@@ -156,6 +161,7 @@ def words(data: Sequence[str] | frozenset[str] | None) -> str:
 
 
 def _row(name: str, flip: str, flip1: str | None, *, connected: bool = True) -> Row:
+    """Return a row from the space-separated data points of each node; None means killed."""
     holds = {
         "flip": frozenset(flip.split()),
         "flip1": None if flip1 is None else frozenset(flip1.split()),

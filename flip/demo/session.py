@@ -68,6 +68,8 @@ def perform(display: DemoDisplay, *, keep: bool) -> DemoOutcome:
 
 
 class _Session:
+    """The runner of the reactor, which stops it only after the scenario has cleaned up."""
+
     def __init__(self, reactor: Any, display: DemoDisplay, keep: bool) -> None:
         self._reactor = reactor
         self._display = display
@@ -75,7 +77,8 @@ class _Session:
         self._outcome = DemoOutcome()
         self._failure: Failure | None = None
         self._scenario: Deferred[None] | None = None
-        self._is_over = self._is_shutting_down = False
+        self._is_over = False
+        self._is_shutting_down = False
 
     def run(self) -> DemoOutcome:
         began = time.monotonic()
@@ -146,10 +149,13 @@ class _Session:
                 raise DemoFailed(f"{id} had an internal error; see its log.")
 
     def _conclude(self, workspace: Workspace) -> None:
+        """Record a failed step in the outcome and keep its files; re-raise any other error."""
         failure = self._failure
         outcome = self._outcome
-        if failure is None or (outcome.status and isinstance(failure.value, CancelledError)):
+        if failure is None:
             return
+        if outcome.status and isinstance(failure.value, CancelledError):
+            return  # a signal has interrupted the demo
         if not isinstance(failure.value, DemoFailed):
             failure.raiseException()
         outcome.status = 1

@@ -1,4 +1,8 @@
-"""The demo's steps: each acts on the cluster, verifies the result, and reports it."""
+"""The demo's steps: each acts on the cluster, verifies the result, and reports it.
+
+A `Row` is the state that the cluster must reach in a step; `scenario.py` defines them. The times of
+hook runs are wall-clock nanoseconds, and all others are seconds.
+"""
 
 from __future__ import annotations
 
@@ -159,23 +163,26 @@ class ScenarioRunner:
             f" exceeds the longest timeout ({scenario.LONGEST_TIMEOUT:g} s). Each node reaches only"
             " 1 of 3 and the quorum is 2, so no node may take over.",
         )
-        before = await self._quiet()
-        dropped = self._dropped()
+        runs_before = await self._quiet()
+        dropped_before = self._dropped()
         self._cluster.partition()
         seen = await self._hold(
             scenario.PARTITIONED, scenario.PARTITION_TIME, "during the partition"
         )
         self._expect(scenario.PARTITIONED, seen)
         runs = self._cluster.workspace.runs()
-        if len(runs) != before:
-            raise DemoFailed(f"A hook ran during the partition: {_describe_runs(runs[before:])}.")
+        if len(runs) != runs_before:
+            raise DemoFailed(
+                f"A hook ran during the partition: {_describe_runs(runs[runs_before:])}."
+            )
         self._show(scenario.PARTITIONED, seen, None)
-        self.result.datagrams_dropped = self._dropped() - dropped
+        self.result.datagrams_dropped = self._dropped() - dropped_before
         lost = quantity(self.result.datagrams_dropped, "datagram was", "datagrams were")
         self._reporter.remark(f"Nothing moved, no hook ran; {lost} dropped.")
-        await self._heal(before)
+        await self._heal(runs_before)
 
-    async def _heal(self, before: int) -> None:
+    async def _heal(self, runs_before: int) -> None:
+        """Heal the partition, at whose start `runs_before` hooks had run."""
         self._reporter.step(
             "Heal the partition",
             "Every node suspects its peers, but does not act until it has synchronized with all"
@@ -187,10 +194,11 @@ class ScenarioRunner:
         seconds = self._clock.seconds() - healed
         seen = await self._hold(scenario.FLIP1_BACK, CALM, "after the partition healed")
         self._expect(scenario.FLIP1_BACK, seen)
-        again = self._cluster.workspace.runs()[before:]
+        new_runs = self._cluster.workspace.runs()[runs_before:]
+        # An owner may repeat `alive` for what it holds. Any other hook run is a move.
         moved = [
             run
-            for run in again
+            for run in new_runs
             if run.event != "alive" or run.datum not in (scenario.FLIP1_BACK.holds[run.node] or ())
         ]
         if moved:
@@ -198,15 +206,13 @@ class ScenarioRunner:
                 f"A resource moved after the partition healed: {_describe_runs(moved)}."
             )
         self._show(scenario.FLIP1_BACK, seen, seconds, name="after the cut")
-        self._reporter.remark(
-            f"All nodes regained quorum after {seconds:.1f} s, and nothing moved."
-            + (
-                f" Each owner re-announced its address ({_describe_runs(again)}), in case its"
+        remark = f"All nodes regained quorum after {seconds:.1f} s, and nothing moved."
+        if new_runs:
+            remark += (
+                f" Each owner re-announced its address ({_describe_runs(new_runs)}), in case its"
                 " neighbours learned a different owner during the partition."
-                if again
-                else ""
             )
-        )
+        self._reporter.remark(remark)
 
     async def stop(self) -> None:
         """Stop the nodes gracefully, and verify that each releases its resources."""
@@ -239,15 +245,17 @@ class ScenarioRunner:
         :param events: also report the nodes' failure detection events.
         :raises DemoFailed: the state was not reached within `ROW_LIMIT`.
         """
-        asked = self._clock.seconds()
+        waiting_since = self._clock.seconds()
         while True:
             seen = await self._cluster.observe()
             runs = [run for run in self._cluster.workspace.runs() if run.began >= began]
-            taken = max((run.ended for run in runs if run.event == "alive"), default=None)
+            last_acquisition = max(
+                (run.ended for run in runs if run.event == "alive"), default=None
+            )
             # A restarted node's old files can match before its alive hook has run.
-            if taken is not None and not row.differences(seen):
+            if last_acquisition is not None and not row.differences(seen):
                 break
-            waited = self._clock.seconds() - asked
+            waited = self._clock.seconds() - waiting_since
             if waited > ROW_LIMIT:
                 self._expect(row, seen)
                 raise DemoFailed(f"State {row.label!r} was reached, but no alive hook ran.")
@@ -260,7 +268,7 @@ class ScenarioRunner:
         if events:
             moments += _votes(seen, began)
         self._reporter.moments(sorted(moments, key=lambda moment: moment.after))
-        seconds = (taken - began) * NANOSECOND
+        seconds = (last_acquisition - began) * NANOSECOND
         self._show(row, seen, seconds)
         self._reporter.remark(f"Took {seconds:.2f} s{interval}.")
         return seen
@@ -269,12 +277,12 @@ class ScenarioRunner:
         """Describe a hook run; a `down` without an `alive` since the node started is cleanup."""
         started = self._cluster.began(run.node)
         held = any(
-            other.event == "alive" and (other.node, other.datum) == (run.node, run.datum)
-            for other in self._cluster.workspace.runs()
-            if started <= other.began < run.began
+            earlier.event == "alive" and (earlier.node, earlier.datum) == (run.node, run.datum)
+            for earlier in self._cluster.workspace.runs()
+            if started <= earlier.began < run.began
         )
-        cleans = run.event == "down" and not held
-        return f"{run.event} {run.datum}: done" + (" (startup cleanup)" if cleans else "")
+        is_cleanup = run.event == "down" and not held
+        return f"{run.event} {run.datum}: done" + (" (startup cleanup)" if is_cleanup else "")
 
     async def _hold(self, row: Row, seconds: float, phase: str) -> Observation:
         """Verify for `seconds` that every node holds exactly what `row` expects.
@@ -298,15 +306,15 @@ class ScenarioRunner:
 
         :raises DemoFailed: hooks are still running after `ROW_LIMIT`.
         """
-        began = since = self._clock.seconds()
+        began = last_run_at = self._clock.seconds()
         count = len(self._cluster.workspace.runs())
-        while self._clock.seconds() - since < QUIET:
+        while self._clock.seconds() - last_run_at < QUIET:
             await deferLater(self._clock, POLL)
             ran = len(self._cluster.workspace.runs())
             if ran != count:
                 count = ran
-                since = self._clock.seconds()
-            if since - began > ROW_LIMIT:
+                last_run_at = self._clock.seconds()
+            if last_run_at - began > ROW_LIMIT:
                 raise DemoFailed("Hooks keep running although no resource needs to move.")
         return count
 
@@ -322,11 +330,13 @@ class ScenarioRunner:
             await deferLater(self._clock, POLL)
 
     def _expect(self, row: Row, seen: Observation) -> None:
+        """Raise `DemoFailed` unless the observation matches the row."""
         differences = row.differences(seen)
         if differences:
             raise DemoFailed(f"State {row.label!r} was not reached:\n" + "\n".join(differences))
 
     def _show(self, row: Row, seen: Observation, seconds: float | None, name: str = "") -> None:
+        """Record and report a verified state, under `name` if one is given."""
         shown = Row(name or row.name, row.holds, row.connected)
         self.result.note(shown, seen, seconds)
         self._reporter.row(shown, seen)
@@ -345,9 +355,9 @@ class ScenarioRunner:
 
     def _check_holders(self) -> None:
         """Raise `DemoFailed` if a data point ever had two owners at once."""
-        found = overlaps(self._cluster.workspace.runs(), self._cluster.deaths)
-        if found:
-            raise DemoFailed("Two nodes held the same data point:\n" + "\n".join(found))
+        descriptions = overlaps(self._cluster.workspace.runs(), self._cluster.deaths)
+        if descriptions:
+            raise DemoFailed("Two nodes held the same data point:\n" + "\n".join(descriptions))
 
 
 def _votes(seen: Observation, since: int) -> list[DemoEvent]:

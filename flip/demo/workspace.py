@@ -81,17 +81,17 @@ class Workspace:
             except OSError as error:
                 refused.append(f"{base}: {error.strerror}")
                 continue
-            place = cls(root)
+            workspace = cls(root)
             try:
-                reason = place._path_problem() or place._write_hooks()
+                reason = workspace._path_problem() or workspace._write_hooks()
             except OSError as error:
                 reason = str(error)
             except BaseException:
-                place.remove()
+                workspace.remove()
                 raise
             if not reason:
-                return place
-            place.remove()
+                return workspace
+            workspace.remove()
             refused.append(f"{base}: {reason}")
         tried = "; ".join(refused)
         raise DemoFailed(f"No usable temporary directory ({tried}). Set TMPDIR to a different one.")
