@@ -1,4 +1,10 @@
-"""A simulated operator who reconfigures the cluster with the production commands."""
+"""A simulated operator who reconfigures the cluster with the production commands.
+
+`World` passes it the changes that a schedule asks for. Each change is a task: a generator that
+yields whenever it has to wait. Every `PACE` seconds, the oldest task runs until its next yield. A
+file is the JSON of a configuration file, and a revision is a configuration that the nodes have
+committed by consensus.
+"""
 
 from __future__ import annotations
 
@@ -46,11 +52,13 @@ class Administrator:
         self._world = world
         self._install = install
         self._rng = random.Random(f"{world.seed} administrator")
-        self._file, self._fingerprint = file, fingerprint(shared(file))
+        self._file = file
+        self._fingerprint = fingerprint(shared(file))
         self._tasks: deque[Task] = deque()
-        self._refusals: set[str] = set()
+        self._refusals: set[str] = set()  # why nodes rejected the current change
         self._unseen: set[str] = set()  # the nodes that had not accepted the previous file
-        self._runs: dict[str, object] = {}  # each machine's node when the last change began
+        # Each machine's node when the last change began.
+        self._nodes_at_change: dict[str, object] = {}
         self._force = False  # whether the last change is forced
         self._ticking = False
 
@@ -81,19 +89,24 @@ class Administrator:
     def _tick(self) -> None:
         self._world.schedule(PACE, self._tick)
         self._stop_or_restart_nodes()
-        if not self._tasks and not self.done and self._may_have_lost_it():
+        if not self._tasks and not self.done and self._may_have_lost_change():
             self._tasks.append(self._recover())
-        if self._tasks and next(self._tasks[0], StopIteration) is StopIteration:
-            self._tasks.popleft()
+        if self._tasks:
+            finished = next(self._tasks[0], StopIteration) is StopIteration
+            if finished:
+                self._tasks.popleft()
 
     def _change(self, method: Method, file: File) -> Task:
         self._refusals.clear()
-        self._unseen = {one.id for one in self._members() if not self._has_accepted(one)}
-        self._runs = {one.id: one.node for one in self._members()}
+        self._unseen = {
+            machine.id for machine in self._members() if not self._has_accepted(machine)
+        }
+        self._nodes_at_change = {machine.id: machine.node for machine in self._members()}
         self._force = method is Method.FORCE
         if method in (Method.APPLY, Method.FORCE):
             yield from self._apply(file)
-        self._file, self._fingerprint = file, fingerprint(shared(file))
+        self._file = file
+        self._fingerprint = fingerprint(shared(file))
         if method is Method.RELOAD:
             yield from self._reload_all()
         elif method is Method.RESTART:
@@ -103,56 +116,61 @@ class Administrator:
     def _move(self, request: File) -> Task:
         """Try a move once, and adopt the file that the cluster then has, whatever the outcome."""
         self._refusals.clear()
-        while not (running := [one for one in self._members() if one.running and not one.leaving]):
+        while not (running := self._usable_members()):
             yield
         machine = self._rng.choice(running)
-        result = yield from self._command(machine, lambda one: one.move_command.commit(request))
+        result = yield from self._command(machine, lambda node: node.move_command.commit(request))
         if isinstance(result, CannotMove):
             return
         while (file := (yield from self._ask(_confirmed_file))) is None:
-            pass
+            pass  # too few nodes responded, so ask again
         if isinstance(file, dict):
-            self._file, self._fingerprint = {**file, **local(self._file)}, fingerprint(file)
+            self._file = {**file, **local(self._file)}
+            self._fingerprint = fingerprint(file)
 
     def _recover(self) -> Task:
-        if any(node.committed for node in self._nodes()):
+        """Repeat the last change, which the cluster has lost."""
+        if self._any_committed():
             yield from self._apply(self._file)
         else:
             yield from self._reload_all()
         yield from self._pause(2.0)
 
     def _apply(self, file: File) -> Task:
+        """Retry `flip apply` on random nodes until the file is committed."""
         request = {"file": dict(file), "force": self._force}
         while not _is_committed(
-            (yield from self._ask(lambda one: one.config_commands.apply(request)))
+            (yield from self._ask(lambda node: node.config_commands.apply(request)))
         ):
-            if not any(node.committed for node in self._nodes()):
+            if not self._any_committed():
                 yield from self._align()
 
     def _align(self) -> Task:
         """Before the first revision, make all nodes run the deployed file."""
         for machine in self._members():
             if (node := _node(machine)) is not None and node.fingerprint != self._fingerprint:
-                yield from self._command(machine, lambda one: one.file_watch.reload())
+                yield from self._command(machine, lambda node: node.file_watch.reload())
 
     def _drop_key(self) -> Task:
         request = {"force": False}
         while not _is_committed(
-            (yield from self._ask(lambda one: one.config_commands.drop_key(request)))
+            (yield from self._ask(lambda node: node.config_commands.drop_key(request)))
         ):
-            if not any(node.committed for node in self._nodes()):
+            if not self._any_committed():
                 return
 
     def _reload_all(self) -> Task:
+        """Reload the members in random order; fall back to `flip apply` after a conflict."""
         waiting = self._members()
         self._rng.shuffle(waiting)
         while waiting:
             machine = waiting.pop(0)
             machine.file = self._file
-            result = yield from self._command(machine, lambda one: one.file_watch.reload())
+            result = yield from self._command(machine, lambda node: node.file_watch.reload())
             # A node whose base predates the previous file misses edits that revert that file.
             node = _node(machine)
-            behind = node and node.parts.consensus and node.parts.consensus.file_note
+            consensus = None if node is None else node.parts.consensus
+            behind = consensus is not None and consensus.file_note
             if isinstance(result, EditConflict) or (machine.id in self._unseen and behind):
                 yield from self._apply(self._file)
                 return
@@ -184,6 +202,7 @@ class Administrator:
         return (yield from self._command(self._rng.choice(connected or members), command))
 
     def _command(self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
+        """Run a command on a node; the generator returns its result, its error or None."""
         node = _node(machine)
         reactor = machine.reactor
         results: list[Any] = []
@@ -198,14 +217,15 @@ class Administrator:
         return results[0] if results else None
 
     def _refused(self, failure: Failure, machine: Machine) -> object:
+        """Turn a command's error into its result; report only a change's first refusal."""
         failure.trap(FlipError)
         assert isinstance(failure.value, FlipError)
-        why = summary(failure.value)
-        self._world.note(f"{machine.id} rejects the change: {why}")
+        reason = summary(failure.value)
+        self._world.note(f"{machine.id} rejects the change: {reason}")
         if not self._refusals:
             for refused in self._world.observers.refused:
-                refused(machine, why)
-        self._refusals.add(why)
+                refused(machine, reason)
+        self._refusals.add(reason)
         return failure.value
 
     def _pause(self, seconds: float) -> Task:
@@ -214,6 +234,7 @@ class Administrator:
             yield
 
     def _deploy(self) -> None:
+        """Give every member the file, and start those that have been added."""
         for id in self._file["servers"]:
             if id not in self._world.machines:
                 self._install(id, self._file)
@@ -228,14 +249,14 @@ class Administrator:
         """Stop the nodes that were removed, and restart those whose key was revoked."""
         for machine in self._world.machines.values():
             node = _node(machine)
-            alarm = node and node.parts.consensus and node.parts.consensus.alarm
+            alarm = _consensus_alarm(node)
             if machine.id not in self._file["servers"]:
-                if alarm and alarm.code is AlarmCode.NODE_REMOVED:
+                if alarm is AlarmCode.NODE_REMOVED:
                     machine.retired = True
                     self._stop(machine, restart=False)
                 elif node is None and not machine.served and not self._is_member(machine.id):
                     machine.retired = True
-            elif alarm and alarm.code is AlarmCode.KEY_REVOKED and node and not node.committed:
+            elif alarm is AlarmCode.KEY_REVOKED and node and not node.committed:
                 self._stop(machine, restart=True)
 
     def _stop(self, machine: Machine, *, restart: bool) -> None:
@@ -245,8 +266,14 @@ class Administrator:
     def _members(self) -> list[Machine]:
         return [self._world.machines[id] for id in self._file["servers"]]
 
+    def _usable_members(self) -> list[Machine]:
+        return [machine for machine in self._members() if machine.running and not machine.leaving]
+
     def _nodes(self) -> list[SimulatedNode]:
         return [node for node in map(_node, self._world.machines.values()) if node is not None]
+
+    def _any_committed(self) -> bool:
+        return any(node.committed for node in self._nodes())
 
     def _has_accepted(self, machine: Machine) -> bool:
         node = _node(machine)
@@ -254,9 +281,11 @@ class Administrator:
         return consensus is not None and consensus.base == shared(self._file)
 
     def _is_member(self, id: str) -> bool:
+        """Return whether a running node still lists a server, or no node runs at all."""
         return any(id in node.config.servers for node in self._nodes()) or not self._nodes()
 
     def _is_current(self, machine: Machine) -> bool:
+        """Return whether a machine has fully reached the state that the latest file asks for."""
         node = _node(machine)
         if machine.id not in self._file["servers"]:
             return machine.retired and node is None
@@ -264,31 +293,50 @@ class Administrator:
             return False
         revision = node.committed
         if revision is None:
-            return not any(one.committed for one in self._nodes())
-        stepping = revision.leaving or revision.newcomers or revision.fences or not revision.sealing
+            return not self._any_committed()
+        # A change of members, fencing or keys takes several revisions.
+        in_transition = (
+            revision.leaving or revision.newcomers or revision.fences or not revision.sealing
+        )
         joined = revision.members.keys() == revision.wanted.keys() and not _lost_vote(node)
-        return joined and not stepping and node.config.revision == revision.number
+        return joined and not in_transition and node.config.revision == revision.number
 
-    def _may_have_lost_it(self) -> bool:
+    def _may_have_lost_change(self) -> bool:
         """Return whether running nodes lack the latest file for a reason that consensus allows."""
         nodes = self._nodes()
         newest = max(nodes, key=lambda node: node.config.revision, default=None)
-        if newest is None or (newest.fingerprint == self._fingerprint and newest.config.revision):
+        if newest is None:
             return False
+        if newest.fingerprint == self._fingerprint and newest.config.revision:
+            return False  # the latest revision has the change
         if all(node.fingerprint == self._fingerprint for node in nodes):
             return False
         # Restarting every node commits a deployed file that none has accepted yet, and its edits
         # win over a concurrent change.
         machines = self._world.machines
-        restarted = {id for id, run in self._runs.items() if machines[id].node is not run}
-        if self._runs and self._runs.keys() == restarted & self._unseen:
+        restarted = {
+            id for id, run in self._nodes_at_change.items() if machines[id].node is not run
+        }
+        members = self._nodes_at_change.keys()
+        if members and members == restarted & self._unseen:
             return True
         lost = sum(machine.disks_lost for machine in self._world.machines.values())
-        return not 0 < newest.config.revision < ERA or 2 * lost >= len(self._file["servers"])
+        half_lost_disks = 2 * lost >= len(self._file["servers"])
+        # Revision 0 precedes consensus, and those from `ERA` follow a forced reconfiguration.
+        is_ordinary_revision = 0 < newest.config.revision < ERA
+        return half_lost_disks or not is_ordinary_revision
 
 
 def _node(machine: Machine) -> SimulatedNode | None:
     return machine.node if isinstance(machine.node, SimulatedNode) else None
+
+
+def _consensus_alarm(node: SimulatedNode | None) -> AlarmCode | None:
+    """Return the code of the alarm that a node's consensus has raised, if any."""
+    if node is None or node.parts.consensus is None:
+        return None
+    alarm = node.parts.consensus.alarm
+    return alarm.code if alarm else None
 
 
 def _lost_vote(node: SimulatedNode) -> bool:

@@ -2,6 +2,10 @@
 
 The invariants and reports look inside a node only through this module. Everything else that they
 read is a fact of the simulated world: what machines serve, the hooks that ran, and the faults.
+
+A `Point` is a pair of a system's name and a data point's ID. A claim is a node's announcement that
+it acquires, holds or releases a data point; a holding is its local state for that data point. R1
+and R7 are ownership rules in docs/internals/design.md.
 """
 
 from __future__ import annotations
@@ -42,7 +46,8 @@ class Beliefs:
 
     def claim(self, point: Point) -> Phase | None:
         """Return the phase of the node's claim on a data point, or None without a claim."""
-        return self.claims.get(point[0], {}).get(point[1])
+        system, datum = point
+        return self.claims.get(system, {}).get(datum)
 
     # Its view of the membership.
 
@@ -96,7 +101,11 @@ class Beliefs:
     def knows_claim(self, member: str, point: Point) -> bool:
         """Return whether the node knows of a member's claim, even if that member is down."""
         roster = self._parts.membership.roster
-        return member in roster and point[1] in (roster[member].claims or {}).get(point[0], {})
+        if member not in roster:
+            return False
+        system, datum = point
+        claims = roster[member].claims or {}
+        return datum in claims.get(system, {})
 
     def lacks_data_list(self, member: str) -> bool:
         """Return whether the node has received a member's claims, but cannot decode them."""
@@ -214,8 +223,7 @@ class Beliefs:
 
     def is_outdated(self, point: Point) -> bool:
         """Return whether a change requires the release of a data point."""
-        reconciler = self._parts.reconciler.systems.get(point[0])
-        holding = None if reconciler is None else reconciler.holdings.get(point[1])
+        holding = self.holding(point)
         return holding is not None and holding.outdated is not None
 
     def is_handing_over(self, point: Point) -> bool:
@@ -237,20 +245,21 @@ class Beliefs:
 
     def is_running_hook(self, point: Point, event: str | None = None) -> bool:
         """Return whether the node awaits the result of a hook, or of this hook."""
-        reconciler = self._parts.reconciler.systems.get(point[0])
-        holding = None if reconciler is None else reconciler.holdings.get(point[1])
+        holding = self.holding(point)
         running = None if holding is None else holding.running
         return running is not None and event in (None, running)
 
     def awaits_retry(self, datum: str) -> bool:
         """Return whether a hook of a data point, in any system, is waiting for its backoff."""
         reconcilers = self._parts.reconciler.systems.values()
-        return any(datum in one.holdings and one.holdings[datum].retry for one in reconcilers)
+        return any(
+            datum in system.holdings and system.holdings[datum].retry for system in reconcilers
+        )
 
     def is_busy(self, system: str) -> bool:
         """Return whether a system's `alive` or `down` is running, or has failed."""
         holdings = self._parts.reconciler.systems[system].holdings.values()
-        return any(one.running in ("alive", "down") or one.error for one in holdings)
+        return any(holding.running in ("alive", "down") or holding.error for holding in holdings)
 
     def has_failures(self, system: str) -> bool:
         """Return whether the node reports a failed hook for any data point of a system."""
@@ -285,7 +294,7 @@ class Beliefs:
         parts = self._parts
         id = self._node.config.id
         systems = parts.reconciler.systems
-        quarantined = {name for name, one in systems.items() if one.quarantine.indefinite}
+        quarantined = {name for name, system in systems.items() if system.quarantine.indefinite}
         yield from self._pending_eligibility(quarantined)
         for name, reconciler in systems.items():
             for datum, error in reconciler.failures().items():
@@ -302,25 +311,31 @@ class Beliefs:
             yield f"{id}: {parts.hold_down.alarm}"
 
     def _pending_eligibility(self, quarantined: Set[str]) -> Iterator[str]:
+        """Describe each eligibility state that will still change or is not yet advertised."""
         config = self._node.config
         eligibility = self._parts.reconciler.eligibility
         for system in eligibility.ineligible:
-            state: EligibilityState | None = eligibility_state(self.record, system)
-            settings = config.systems.get(system)
-            causes = {one.cause for one in eligibility.exclusions if one.system == system}
-            if not causes.isdisjoint(ROLE_CAUSES):  # these last until a role changes
-                state = max((one.state for one in causes - ROLE_CAUSES), default=None)
-                if state is None:
-                    continue
-            manual_failback = settings is not None and settings.failback == math.inf
-            if manual_failback and state is EligibilityState.RETURNED:
-                continue
-            if system in quarantined and state is EligibilityState.FAILING:
-                continue
-            yield f"{config.id} is ineligible for {system}: {eligibility.reasons(system)}"
+            if not self._stays_ineligible(system, system in quarantined):
+                yield f"{config.id} is ineligible for {system}: {eligibility.reasons(system)}"
         for system in config.me.systems:
             if eligibility_state(self.record, system) is not eligibility.state(system):
                 yield f"{config.id} has not yet advertised its eligibility state for {system}"
+
+    def _stays_ineligible(self, system: str, quarantined: bool) -> bool:
+        """Return whether only an operator or a change of role can make the node eligible."""
+        exclusions = self._parts.reconciler.eligibility.exclusions
+        state = eligibility_state(self.record, system)
+        causes = {exclusion.cause for exclusion in exclusions if exclusion.system == system}
+        if not causes.isdisjoint(ROLE_CAUSES):  # these last until a role changes
+            other_causes = causes - ROLE_CAUSES
+            if not other_causes:
+                return True
+            state = max(cause.state for cause in other_causes)
+        settings = self._node.config.systems.get(system)
+        manual_failback = settings is not None and settings.failback == math.inf
+        if manual_failback and state is EligibilityState.RETURNED:
+            return True
+        return quarantined and state is EligibilityState.FAILING
 
     def __str__(self) -> str:
         roster = self._parts.membership.roster

@@ -1,4 +1,8 @@
-"""The cluster view of a worst-case failure detector."""
+"""The cluster view of a worst-case failure detector.
+
+The `mistrust` fault (`faults.detector`) installs it in a running node, which then acts as if it
+were the only server.
+"""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ from flip.simulation.world import World
 
 SIZES = (3, 5, 10)
 LOSS = 0.2
-QUIET = 600.0  # seconds
+QUIET = 600.0  # seconds that a run of the quiet check lasts
 SETTLED = 5.0  # seconds allowed for a cluster of these sizes to start
 LONGEST = 60.0  # seconds to wait for a killed node to be declared down
 
@@ -42,7 +42,8 @@ class _Downs(WorldObserver):
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         """Count the transition if the new state is down."""
-        self.count += after is State.DOWN
+        if after is State.DOWN:
+            self.count += 1
 
 
 def configuration(size: int) -> dict[str, Any]:
@@ -110,32 +111,33 @@ MEASURES: dict[str, Callable[[int, int], float]] = {"quiet": quiet, "detection":
 
 
 def _measure(job: tuple[str, int, int]) -> float:
-    what, size, seed = job
-    return MEASURES[what](size, seed)
+    measure, size, seed = job
+    return MEASURES[measure](size, seed)
 
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the command and return its exit status, which is 1 if a bound was not met."""
     options = _parser().parse_args(arguments)
-    found: dict[str, list[float]] = {}
+    # By "MEASURE SIZE", the result of each seed from 0 upwards.
+    results: dict[str, list[float]] = {}
     if options.state is not None and options.state.exists():
-        found = _load(options.state)
+        results = _load(options.state)
     jobs = [
         (options.what, size, seed)
         for size in options.sizes
-        for seed in range(len(found.get(f"{options.what} {size}", ())), options.runs)
+        for seed in range(len(results.get(f"{options.what} {size}", ())), options.runs)
     ]
     began = time.monotonic()
     try:
         with worker_processes(options.workers) as pool:
-            for (what, size, _), value in zip(jobs, pool.imap(_measure, jobs), strict=True):
-                found.setdefault(f"{what} {size}", []).append(value)
+            for (measure, size, _), value in zip(jobs, pool.imap(_measure, jobs), strict=True):
+                results.setdefault(f"{measure} {size}", []).append(value)
                 if options.state is not None:
-                    _save(found, options.state)
+                    _save(results, options.state)
     except KeyboardInterrupt:
         print("interrupted; if you used --state, run the same command to resume")
     met = [
-        _report(options.what, size, found.get(f"{options.what} {size}", []))
+        _report(options.what, size, results.get(f"{options.what} {size}", []))
         for size in options.sizes
     ]
     print(f"{time.monotonic() - began:.0f} s")
@@ -156,23 +158,23 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _report(what: str, size: int, values: list[float]) -> bool:
+def _report(measure: str, size: int, values: list[float]) -> bool:
     """Print the results for one cluster size, and return whether the bound was met."""
     if not values:
         return False
-    if what == "quiet":
+    if measure == "quiet":
         bad = sum(value > 0 for value in values)
         print(f"{size} nodes: {len(values) - bad} runs of 10 minutes passed, {bad} failed")
         return not bad
     ordered = sorted(values)
     bound = bound_of(size)
-    within = ordered[math.ceil(0.99 * len(ordered)) - 1]
+    p99 = ordered[math.ceil(0.99 * len(ordered)) - 1]
     print(
         f"{size} nodes: {len(values)} kills, detected by all peers after"
-        f" {ordered[len(ordered) // 2]:.2f} s (median), {within:.2f} s (99 %),"
+        f" {ordered[len(ordered) // 2]:.2f} s (median), {p99:.2f} s (99 %),"
         f" {ordered[-1]:.2f} s (longest); bound {bound:.2f} s"
     )
-    return within <= bound
+    return p99 <= bound
 
 
 def _load(path: Path) -> dict[str, list[float]]:
@@ -183,9 +185,9 @@ def _load(path: Path) -> dict[str, list[float]]:
         raise BadSchedule(f"({path} is not a state file of this command: {error})") from error
 
 
-def _save(found: dict[str, list[float]], path: Path) -> None:
+def _save(results: dict[str, list[float]], path: Path) -> None:
     temporary = path.with_name(f"{path.name}.new")
-    temporary.write_text(json.dumps(found))
+    temporary.write_text(json.dumps(results))
     os.replace(temporary, path)
 
 

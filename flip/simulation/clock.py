@@ -21,6 +21,7 @@ class Agenda:
     def __init__(self) -> None:
         self.now = 0.0
         self._count = 0
+        # (time, sequence number, call); the number keeps simultaneous events in order.
         self._heap: list[tuple[float, int, Callable[[], object]]] = []
 
     def after(self, delay: float, call: Callable[[], object]) -> None:
@@ -58,14 +59,16 @@ class Clock:
     The clock reads 0 when the simulation starts, and runs fast or slow according to `drift`.
     """
 
-    __slots__ = ("_agenda", "_count", "_drift", "_since", "_then", "_timers")
+    __slots__ = ("_agenda", "_base_reading", "_base_time", "_count", "_drift", "_timers")
 
     def __init__(self, agenda: Agenda) -> None:
         self._agenda = agenda
+        # By sequence number: the reading at which a timer is due, and its call.
         self._timers: dict[int, tuple[float, Callable[[], object]]] = {}
         self._count = 0
         self._drift = 0.0
-        self._since = self._then = 0.0  # simulation time and reading at the last drift change
+        self._base_time = 0.0  # the simulation time at the last drift change
+        self._base_reading = 0.0  # what this clock read then
 
     @property
     def drift(self) -> float:
@@ -76,8 +79,8 @@ class Clock:
     def drift(self, drift: float) -> None:
         if drift <= -1:
             raise ValueError(f"a drift of {drift} would stop the clock or run it backwards")
-        self._then = self.seconds()
-        self._since = self._agenda.now
+        self._base_reading = self.seconds()
+        self._base_time = self._agenda.now
         self._drift = drift
         for number in list(self._timers):
             self._plan(number)
@@ -85,12 +88,12 @@ class Clock:
     def seconds(self) -> float:
         """Return the clock's current reading."""
         if not self._drift:
-            return self._then + (self._agenda.now - self._since)
-        return self._then + (self._agenda.now - self._since) * (1 + self._drift)
+            return self._base_reading + (self._agenda.now - self._base_time)
+        return self._base_reading + (self._agenda.now - self._base_time) * (1 + self._drift)
 
     def when(self, seconds: float) -> float:
         """Return the simulation time at which the clock will read `seconds` at its current rate."""
-        return self._since + (seconds - self._then) / (1 + self._drift)
+        return self._base_time + (seconds - self._base_reading) / (1 + self._drift)
 
     def after(self, seconds: float, call: Callable[[], object]) -> None:
         """Schedule `call` to run after `seconds` on this clock, even if the drift changes.
@@ -105,7 +108,7 @@ class Clock:
         self._agenda.at(self.when(self._timers[number][0]), partial(self._fire, number))
 
     def _fire(self, number: int) -> object:
-        due, call = self._timers.get(number, (math.inf, None))
+        due, call = self._timers.get(number, (math.inf, None))  # absent if it has already run
         if call is None or self.seconds() < due - RESOLUTION:
             return False  # stale event: the drift changed after it was scheduled
         del self._timers[number]

@@ -1,4 +1,8 @@
-"""A production node wired to a simulated machine's disk, kernel, hooks and network."""
+"""A production node wired to a simulated machine's disk, kernel, hooks and network.
+
+`Machine.start` creates one `SimulatedNode` for each run of the daemon. The node's logic is the
+production code; only its `NodeEnvironment` is replaced.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +51,7 @@ class SimulatedNode(ReconfigurableNode):
         seed = f"{world.seed} {machine.id} {run}"
 
         def unless_hung(write: Callable[[], None]) -> Deferred[None]:
+            """Perform a write now, or as soon as a hung disk resumes."""
             # The stale mark appears before the next run can look for it; see `StaleMark`.
             if not machine.disk.hung or write == disk.mark_stale:
                 return maybeDeferred(write)
@@ -55,6 +60,7 @@ class SimulatedNode(ReconfigurableNode):
             return resumed.addCallback(lambda _: write())
 
         def sync(write: Callable[[], None]) -> Deferred[None]:
+            """Perform a durable write, after the disk's latency."""
             if not machine.disk.latency:
                 return unless_hung(write)
             delayed: Deferred[None] = deferLater(reactor, machine.disk.latency)
@@ -134,6 +140,7 @@ class SimulatedNode(ReconfigurableNode):
 
 @contextmanager
 def _switching(machine: Machine, loaded: ActiveConfig) -> Iterator[None]:
+    """Fail the activation of a configuration while `Machine.cannot_switch` is set."""
     if machine.cannot_switch:
         raise ConfigError(PATH, (Problem("", "this host cannot activate it"),))
     yield
@@ -145,6 +152,7 @@ def _loaded(config: Config) -> ActiveConfig:
 
 
 def _report_as_hooks(machine: Machine, provider: AddressProvider) -> None:
+    """Wrap an address provider, so that the machine reports its calls like those of hooks."""
     run_all = provider.run_all
 
     def run_and_report(calls: Sequence[HookCall]) -> Deferred[Results]:

@@ -25,6 +25,8 @@ class MemoryDisk:
     """The persistent state shared by the processes of one machine.
 
     :param name: the name shown in messages.
+    :ivar stale: true while the journal (the state database) is marked as out of date.
+    :ivar user: the handle of the process that has locked the disk.
     :ivar latency: seconds that a durable write takes.
     :ivar saved: file contents by name; see `flip.journal.disk.Disk.save`.
     :ivar revisions: by number, when each revision of the history was stored, and its document.

@@ -32,8 +32,9 @@ class SimulatedEcho:
         """Send one echo request."""
         here = self._reactor.address
         if self._answered is not None and not self._reactor.dead:
-            back = partial(self._send, address, here, partial(self._arrive, address, nonce))
-            self._send(here, address, back)
+            receive_reply = partial(self._arrive, address, nonce)
+            send_reply = partial(self._send, address, here, receive_reply)
+            self._send(here, address, send_reply)
 
     def stop(self) -> None:
         """Stop listening for echo replies."""

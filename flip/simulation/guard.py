@@ -1,4 +1,9 @@
-"""The production guard logic, running in its own simulated process."""
+"""The production guard logic, running in its own simulated process.
+
+The guard is the lease watchdog: a separate process that runs the hooks of exclusive systems, and
+releases their resources when a lease ends, even if the daemon is frozen or dead. This module gives
+the production `GuardCore` a simulated pipe, lock file and hooks.
+"""
 
 from __future__ import annotations
 
@@ -140,18 +145,20 @@ class SimulatedGuardLock:
         self._process = process
 
     def take(self) -> Mapping[Point, OrphanedHook] | None:
+        """Take the lock and return the hooks that its last holder left; None if it is held."""
         machine = self._machine
         if machine.guard_lock_holder not in (None, self._process):
             return None
         machine.guard_lock_holder = self._process
-        left = machine.left_running
+        orphans = machine.left_running
         machine.left_running = {}
-        return left
+        return orphans
 
     def give_up(self) -> None:
         self._machine.guard_lock_holder = None
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
+        """Record until when a data point's hook may run; an `until` of 0 removes the record."""
         if until:
             self._machine.left_running[point] = OrphanedHook(until, pid)
         else:
@@ -161,6 +168,7 @@ class SimulatedGuardLock:
         return pid in self._machine.guarded_hooks
 
     def evict(self) -> None:
+        """Kill the guard that holds the lock, if any."""
         holder = self._machine.guard_lock_holder
         if holder in self._machine.guards:
             self._machine.end(holder)
@@ -176,11 +184,13 @@ class GuardedHooks:
     def __init__(self, machine: Machine, guard: GuardProcess) -> None:
         self._machine = machine
         self._guard = guard
+        # By the number that the guard gave it: each running hook, and the function that ends it.
         self._ends: dict[int, tuple[HookCall, Callable[[bool, str | None], None]]] = {}
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
+        """Start a hook and return its process ID."""
         machine = self._machine
-        pid = next(self._machine.pids)
+        pid = next(machine.pids)
         machine.guarded_hooks.add(pid)
         begin(machine, call)
 
@@ -215,6 +225,7 @@ class GuardedHooks:
                 end(False, "killed by SIGKILL")
 
     def _plan(self, call: HookCall, end: Callable[[bool, str | None], None]) -> None:
+        """Schedule the end of a hook, as the machine's faults determine."""
         # Use the machine's clock, because timeouts are measured with it.
         machine = self._machine
         duration = machine.hook_time.draw(machine.rng)

@@ -1,4 +1,12 @@
-"""A simulated machine's health checks, its true health, and the penalty that it advertises."""
+"""A simulated machine's health checks, its true health, and the penalty that it advertises.
+
+`SimulatedProber` answers a node's checks according to the injected faults. The functions compute
+from the same faults what the node ought to conclude, so that the invariants can compare that with
+what it advertises.
+
+A failing check with a penalty only lowers a node's preference; one without makes it unhealthy. A
+role check passes where the service is primary.
+"""
 
 from __future__ import annotations
 
@@ -45,27 +53,34 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     The two differ only while a check flaps, a pause has frozen its last result, or one with a
     `timeout_penalty` hangs, which leaves the node unhealthy if the check had failed before.
     """
-    checks = machine.config.systems[system].checks
-    failing = [check for check in checks if _fails(machine, system, check)]
-    flapping = [check for check in checks if affects(machine.check_faults.flaps, system, check)]
-    if system in machine.check_faults.paused:
-        frozen = [check for check in checks if is_pausable(check)]
-        failing = [one for one in failing if one not in frozen]
-        flapping = flapping + frozen
-    for check in checks:
-        hangs = affects(machine.check_faults.hangs, system, check)
-        if hangs and check.timeout_penalty is not None and check in failing:
-            failing.remove(check)
-            flapping.append(check)
+    failing, uncertain = _failing_and_uncertain(machine, system)
     connected = machine.placement.connected(system)
 
     def health(failed: set[Check]) -> TrueHealth:
         unhealthy = not connected or any(not check.penalty for check in failed)
         return TrueHealth(unhealthy, sum(check.penalty for check in failed))
 
-    worst = health({*failing, *flapping})
-    timeout_penalties = sum(check.timeout_penalty or 0 for check in {*flapping})
+    worst = health({*failing, *uncertain})
+    timeout_penalties = sum(check.timeout_penalty or 0 for check in {*uncertain})
     return health({*failing}), worst._replace(penalty=worst.penalty + timeout_penalties)
+
+
+def _failing_and_uncertain(machine: Machine, system: str) -> tuple[list[Check], list[Check]]:
+    """Return the checks that a node must count as failed, and those that it may."""
+    checks = machine.config.systems[system].checks
+    faults = machine.check_faults
+    failing = [check for check in checks if _fails(machine, system, check)]
+    uncertain = [check for check in checks if affects(faults.flaps, system, check)]
+    if system in faults.paused:
+        frozen = [check for check in checks if is_pausable(check)]
+        failing = [check for check in failing if check not in frozen]
+        uncertain += frozen
+    for check in checks:
+        hangs = affects(faults.hangs, system, check)
+        if hangs and check.timeout_penalty is not None and check in failing:
+            failing.remove(check)
+            uncertain.append(check)
+    return failing, uncertain
 
 
 def is_pausable(check: Check) -> bool:
@@ -107,6 +122,7 @@ def role_may_deny(machine: Machine, system: str) -> bool:
 
 
 def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
+    """Return whether a role check can end with neither "primary" nor "standby"."""
     faults = machine.check_faults
     refuses = affects(faults.fails | faults.flaps, system, check)
     return affects(faults.hangs, system, check) or (refuses and check.standby is not None)
@@ -125,7 +141,7 @@ def misjudged_role(machine: Machine, system: str) -> str | None:
         return None if justified else f"{machine.id} ignores an answer about its role for {system}"
     if passes is False and not role_may_deny(machine, system):
         return f"{machine.id} gets no answer about its role for {system}, but reports {role.name}"
-    if role is not ServiceRole.UNKNOWN and passes in (None, role.passes):
+    if role is not ServiceRole.UNKNOWN and passes in (None, role.passes):  # None allows either
         return None
     return f"{machine.id} is {'primary' if passes else 'a standby'} for {system}, not {role.name}"
 
@@ -172,11 +188,12 @@ class SimulatedProber:
         return SimulatedKernel(self._machine, self._reactor)
 
     def probe(self, system: str, name: str = "") -> Deferred[None]:
+        """Run a system's check of this name; the result fails if the check does."""
         machine = self._machine
         check_faults = machine.check_faults
         rng = machine.rng
         checks = (self._config or machine.config).systems[system].probed
-        (check,) = (one for one in checks if one.name == name)
+        (check,) = (check for check in checks if check.name == name)
         if check.kind == "link":
             return LinkProbe(self.links, check.target).look()
         fails = affects(check_faults.fails, system, check) or (
@@ -186,9 +203,9 @@ class SimulatedProber:
         if not fails and check.role and not is_primary(machine, system, self._config):
             fails = True
             error = CheckFailed if check.standby is None else StandbyAnswer
-        takes = CHECK_TIME.draw(rng)
-        if affects(check_faults.hangs, system, check) or takes > check.timeout:
-            takes = check.timeout
+        duration = CHECK_TIME.draw(rng)
+        if affects(check_faults.hangs, system, check) or duration > check.timeout:
+            duration = check.timeout
             fails = True
             error = CheckTimedOut
         if name == VERIFY_NAME:
@@ -203,5 +220,5 @@ class SimulatedProber:
             else:
                 done.callback(None)
 
-        machine.world.schedule(takes, lambda: self._reactor.deliver(end))
+        machine.world.schedule(duration, lambda: self._reactor.deliver(end))
         return done

@@ -1,4 +1,9 @@
-"""Simulated hooks: their durations, results and effects."""
+"""Simulated hooks: their durations, results and effects.
+
+No program runs. A hook is a timer on the machine's clock: `begin` applies its effect on what the
+machine serves when it starts, and `finish` when it ends. A hook acts on a plain resource, on
+systemd units, or on a service that the simulation models as one unit with the data point's name.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +23,13 @@ from flip.programs.call import EventCall, no_executable, not_started
 from flip.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
-from flip.simulation.services import UnitState
+from flip.simulation.services import Services, UnitState
 from flip.unit_names import RESTART, instance
 
-FLAKY, FLAKY_TIME = 0.25, 0.3  # failure rate and mean seconds of unreliable state hooks
+FLAKY = 0.25  # the failure rate of unreliable state hooks
+FLAKY_TIME = 0.3  # their mean duration, in seconds
 NARROWLY = 0.99  # fraction of its timeout that a slow hook takes
+_STATE_DURING_HOOK = {"alive": UnitState.ACTIVATING, "down": UnitState.DEACTIVATING}
 
 
 class SimulatedHooks:
@@ -55,7 +62,8 @@ class SimulatedHooks:
         begin(machine, call)
         if call.hook.units:
             return self._run_units(call)
-        return self._spawn(*self._outcome(call), lambda good: finish(machine, call, good))
+        duration, succeeds = self._outcome(call)
+        return self._spawn(duration, succeeds, lambda good: finish(machine, call, good))
 
     def _run_units(self, call: HookCall) -> Deferred[HookResult]:
         machine = self._machine
@@ -95,9 +103,10 @@ class SimulatedHooks:
         if not call.given:
             return self._run_script(call)
         machine = self._machine
-        world = self._machine.world
+        world = machine.world
         given = json.loads(call.given)
         resources = [(given["system"], member) for member in given["members"]]
+        # Until the hook succeeds, the last call for each resource counts as incomplete.
         calls = machine.state_calls  # a reboot replaces this dictionary
         calls |= dict.fromkeys(resources, f"an incomplete {call.event}")
 
@@ -131,8 +140,10 @@ class SimulatedHooks:
         *,
         killable: bool = False,
     ) -> Deferred[HookResult]:
+        """End a hook after `duration`; `finished` is called even if its parent has died."""
         machine = self._machine
-        done: Deferred[HookResult] = Deferred((lambda _: end(False)) if killable else None)
+        canceller = (lambda _: end(False)) if killable else None
+        done: Deferred[HookResult] = Deferred(canceller)
 
         def end(good: bool = good) -> None:
             if machine.running_hooks.pop(end, None) is None:
@@ -197,7 +208,7 @@ def run_units(
     """
     steps = handle(call.event, call.datum, list(call.words))
     boot = machine.services.boots
-    stack = _stack(call)
+    stack = _unit_names(call)
 
     def proceed(answer: tuple[int, str] | None = None) -> None:
         if not lives() or machine.services.boots != boot:
@@ -215,29 +226,33 @@ def run_units(
     machine.clock.after(machine.hook_time.draw(machine.rng) / 2, proceed)
 
 
-def _stack(call: HookCall) -> tuple[str, ...]:
+def _unit_names(call: HookCall) -> tuple[str, ...]:
+    """Return the units that a call acts on, in starting order."""
     units = (instance(unit, call.datum) for unit in call.hook.units if unit != RESTART)
     return tuple(units) or (call.datum,)
 
 
 def begin(machine: Machine, call: HookCall) -> None:
     """Record the start of a hook; a resource counts as served as soon as `alive` starts."""
-    point = (call.system, call.datum)
-    services = machine.services
     if call.event == "check" and call.hook.units:
         return  # too frequent for the history
     machine.hook_started(call)
-    if not machine.is_service(call):
-        if call.event == "alive":
-            machine.serve(point, *call.members)
-    elif call.hook.units:
-        if call.event == "alive":
-            services.adopt(point, _stack(call))
-    elif call.event == "alive" and not services[call.datum].works:
-        services.set(services[call.datum], UnitState.ACTIVATING, call, _stack(call))
+    if machine.is_service(call):
+        _begin_service(machine.services, call)
     elif call.event == "alive":
-        services.adopt(point, _stack(call))
-    elif call.event == "down" and services[call.datum].runs:
+        machine.serve((call.system, call.datum), *call.members)
+
+
+def _begin_service(services: Services, call: HookCall) -> None:
+    """Apply the start of a hook to its service."""
+    point = (call.system, call.datum)
+    if call.event == "alive":
+        # The units hook changes the state of its units itself, through `systemctl`.
+        if call.hook.units or services[call.datum].works:
+            services.adopt(point, _unit_names(call))
+        else:
+            services.set(services[call.datum], UnitState.ACTIVATING, call, _unit_names(call))
+    elif call.event == "down" and not call.hook.units and services[call.datum].runs:
         services.set(services[call.datum], UnitState.DEACTIVATING, call)
 
 
@@ -246,8 +261,7 @@ def finish(machine: Machine, call: HookCall, good: bool) -> None:
     if call.event == "check" and call.hook.units:
         return
     unit = None if call.hook.units else machine.services.units.get(call.datum)
-    begun = {"alive": UnitState.ACTIVATING, "down": UnitState.DEACTIVATING}.get(call.event)
-    if unit is not None and unit.state is begun:
+    if unit is not None and unit.state is _STATE_DURING_HOOK.get(call.event):
         state = UnitState.ACTIVE if call.event == "alive" else UnitState.INACTIVE
         machine.services.set(unit, state if good else UnitState.FAILED, leftover=not good)
     elif call.event == "down" and good and not machine.is_service(call):

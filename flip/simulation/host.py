@@ -6,6 +6,7 @@ import json
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -43,7 +44,7 @@ class SimulatedHost:
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
-        self._named: set[str] = set()
+        self._named: set[str] = set()  # the interfaces that any configuration has named
 
     def read(self) -> Document:
         return Document(self._machine.file, (), OWNERS_ONLY)
@@ -53,24 +54,28 @@ class SimulatedHost:
         if id is None or id not in config.servers:
             raise ConfigError(PATH, (Problem("id", f"there is no server {id}"),))
         config = seen_by(config, id)
-        self._named.update(name for one in config.systems.values() for name in interfaces_of(one))
+        self._named.update(
+            name for system in config.systems.values() for name in interfaces_of(system)
+        )
         self._named.add(DETECTED)
         return config
 
     def programs(self, config: Config) -> Programs:
-        found, missing = self.search(config)
+        programs, missing = self.search(config)
         if missing:
-            raise ConfigError(PATH, tuple(one for each in missing.values() for one in each))
-        return found
+            raise ConfigError(PATH, tuple(chain.from_iterable(missing.values())))
+        return programs
 
     def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
+        """Return the hooks of a configuration and, by system, the problems of missing ones."""
         hooks = found_hooks(config)
         missing = dict[str, tuple[Problem, ...]]()
-        for name, found in hooks.items():
-            for event, hook in found.items():
-                if (lacking := hook.program.name) in self._machine.lacks:
+        for name, system_hooks in hooks.items():
+            for event, hook in system_hooks.items():
+                lacking = hook.program.name
+                if lacking in self._machine.lacks:
                     absent = missing_hook(lacking)
-                    found[event] = hook._replace(service=absent) if hook.service else absent
+                    system_hooks[event] = hook._replace(service=absent) if hook.service else absent
                     problem = Problem(f"cluster.system.{name}.{event}", f"no {lacking}")
                     missing[name] = (*missing.get(name, ()), problem)
         return Programs(hooks, {}), missing
@@ -88,6 +93,7 @@ class SimulatedHost:
         return None
 
     def interfaces(self) -> Mapping[str, str | None] | None:
+        """Return the problem, or None, of each interface that exists or will be created."""
         machine = self._machine
         present = {
             name: None if link.up else "is down" for name, link in machine.stack.links.items()
@@ -96,7 +102,8 @@ class SimulatedHost:
         return planned | present
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
-        return Subnets(SUBNETS if DETECTED in (self.interfaces() or ()) else ())
+        interfaces = self.interfaces() or {}
+        return Subnets(SUBNETS if DETECTED in interfaces else ())
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
         device = WatchdogHandle(self._machine.watchdog)
@@ -117,9 +124,9 @@ class SimulatedHost:
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         machine = self._machine
         listed = (unit for system in systems for unit in system.units)
-        lacking = filter(machine.lacks.__contains__, listed)
+        lacking = (unit for unit in listed if unit in machine.lacks)
         return Survey(
-            {one: UnitFault(f"{one} is not installed", "Install it", True) for one in lacking},
+            {unit: UnitFault(f"{unit} is not installed", "Install it", True) for unit in lacking},
             frozenset(name for name, unit in machine.services.units.items() if unit.runs),
             restarting={
                 name: RestartingUnit(name, unit.restarts, unit.state is UnitState.ACTIVE)
@@ -157,8 +164,8 @@ def found_hooks(config: Config) -> dict[str, dict[str, Hook]]:
 def _hooks(system: System, id: str) -> dict[str, Hook]:
     checks = {check.hook_key for check in system.checks}  # the simulated prober runs no programs
     programs = (*wanted_programs(system), *programs_of(system, id))
-    found = {key: _hook(program) for key, _, program in programs if key not in checks}
-    return with_built_in(system, found)
+    hooks = {key: _hook(program) for key, _, program in programs if key not in checks}
+    return with_built_in(system, hooks)
 
 
 def _hook(program: Program) -> Hook:

@@ -1,4 +1,8 @@
-"""One simulated process's access to the kernel, implementing `flip.kernel.interface.Kernel`."""
+"""One simulated process's access to the kernel, implementing `flip.kernel.interface.Kernel`.
+
+The state itself is in the machine's `Stack`. A process keeps a copy, which notifications update
+with a delay, as netlink does. Methods without a docstring are described in the `Kernel` interface.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +54,7 @@ class StackClient:
         self._places: dict[str, dict[Address, None]] = {}  # the same addresses in order, by IP
         self._links: dict[str, Link] = {}
         self._notifier = ChangeNotifier(clock, TimeSlicer(clock), self._addresses, self._links)
+        # For each unfinished `apply`: its results so far, and its number of changes.
         self._pending: dict[Deferred[_Results], tuple[_Results, int]] = {}
         self._running = False
 
@@ -127,7 +132,7 @@ class StackClient:
             if heard is not None:
                 self._enqueue(partial(heard, interface, mac, ip))
 
-        self._stack.requested = heard and queue
+        self._stack.requested = None if heard is None else queue
 
     def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
         return succeed(None)
@@ -137,7 +142,7 @@ class StackClient:
             if heard is not None:
                 self._enqueue(partial(heard, interface, ip, token))
 
-        self._stack.token_heard = heard and queue
+        self._stack.token_heard = None if heard is None else queue
 
     def mute(self, entirely: Collection[Address], requests: Collection[Address]) -> None:
         self._stack.muted = frozenset(entirely)  # a simulated kernel sends no requests
@@ -288,22 +293,25 @@ class SimulatedKernel(StackClient):
                 world.network.send_frame(self._machine.address, machine.address, arrive)
         return succeed(None)
 
-    def _wait(self, address: Address, coming: Iterator[tuple[float, str]]) -> Deferred[str | None]:
+    def _wait(
+        self, address: Address, responses: Iterator[tuple[float, str]]
+    ) -> Deferred[str | None]:
+        """Return the MAC address of the first (delay, MAC) response, or None after a timeout."""
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
             return succeed(None)
-        found: Deferred[str | None] = Deferred()
-        limit = self._reactor.callLater(PROBE_LIMIT, found.callback, None)
+        reply: Deferred[str | None] = Deferred()
+        limit = self._reactor.callLater(PROBE_LIMIT, reply.callback, None)
 
         def on_reply(mac: str) -> None:
             if limit.active():
                 limit.cancel()
-                found.callback(mac)
+                reply.callback(mac)
 
-        for after, mac in coming:
+        for delay, mac in responses:
             arrives = partial(self._reactor.deliver, partial(on_reply, mac))
-            self._machine.world.schedule(after, arrives)
-        return found
+            self._machine.world.schedule(delay, arrives)
+        return reply
 
     def _deliver(self, callback: Callable[[], None]) -> None:
         self._reactor.deliver(callback)
@@ -314,6 +322,7 @@ class SimulatedKernel(StackClient):
         self._enqueue(self._resync if lost else callback)
 
     def _resync(self) -> None:
+        """Read all links and addresses again, after a notification was lost."""
         links = self._stack.links
         addresses = self._stack.dump()
         for name in list(self._links) + list(links):
@@ -339,6 +348,7 @@ class SimulatedRoutes:
         return zlib.crc32(name.encode()) or 1
 
     def _change(self, change: Reroute) -> bool | AddressError:
+        """Add or remove a route; return False if the route to remove is absent."""
         if change.there:
             self.installed.insert(len(self.installed) if change.last else 0, change.what)
         elif change.what in self.installed:

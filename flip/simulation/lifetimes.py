@@ -80,6 +80,7 @@ class SimulatedLifetimes:
         self._agenda.at(self._clock.when(self._check_at), partial(self._check, self._checks))
 
     def _check(self, number: int) -> bool:
+        """Expire the addresses that are due and plan the next check; False if superseded."""
         if number != self._checks:
             return False
         self._check_at = math.inf
@@ -89,7 +90,8 @@ class SimulatedLifetimes:
                 del self._ends[address]
                 self._end(address)
         if self._ends and self._check_at == math.inf:
-            due = max(self._rounded(min(*self._ends.values(), now + PERIOD)), now + PAUSE)
+            earliest = min(*self._ends.values(), now + PERIOD)
+            due = max(self._rounded(earliest), now + PAUSE)
             step = granularity(due - now, self._hz)
             self._plan(math.ceil((due - self._phase) / step) * step + self._phase)
         return True

@@ -1,4 +1,10 @@
-"""A simulated host: its disk, clock and processes, and the resources that it serves."""
+"""A simulated host: its disk, clock and processes, and the resources that it serves.
+
+A `Machine` is the ground truth about one server. Faults act on it, simulated hooks and the
+simulated kernel record their effects in it, and it reports each change to the world's observers.
+Its processes are the daemon, which runs the node, and the guards (lease watchdogs). A `Point` is a
+pair of a system's name and a data point's ID.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +47,7 @@ HOOK_TIME = Uniform(0.005, 0.04)  # duration of a hook that adds an address
 class FailingSystems:
     """The systems whose health checks fail, hang or flap on a machine.
 
-    :ivar paused: the systems that its node has accepted a pause for, each with its name then.
+    :ivar paused: maps the current name of each paused system to its name when it was paused.
     """
 
     fails: set[str] = field(default_factory=set)
@@ -117,9 +123,10 @@ class Machine:
         self.cannot_switch = False
         self.state_calls: dict[tuple[str, str], str] = {}
         self.state_hook_time = 0.0  # the total seconds of its successful state hooks
-        self.runs: list[tuple[float, str, str]] = []
-        self.wall_offset = 0.0
-        self.leaving = self.retired = False
+        self.runs: list[tuple[float, str, str]] = []  # time, event and data point of each hook
+        self.wall_offset = 0.0  # seconds by which the wall clock has jumped
+        self.leaving = False  # the daemon has received SIGTERM
+        self.retired = False
         self.stopped = False  # the node exited on its own
         self.file: Mapping[str, Any] | None = None
         self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
@@ -140,7 +147,7 @@ class Machine:
             len(world.machines),
         )
         self.interfaces: set[str] = set()
-        self.lacks: set[str] = set()
+        self.lacks: set[str] = set()  # the missing programs, units and interfaces
         self._create_interfaces(config)
         self.placement = Placement(config, self.stack)
         self.stack.watch(self)
@@ -172,7 +179,7 @@ class Machine:
     @property
     def guards(self) -> dict[str, VirtualReactor]:
         """The running guards by name, including any left by an earlier daemon."""
-        return {name: one for name, one in self.processes.items() if name != DAEMON}
+        return {name: reactor for name, reactor in self.processes.items() if name != DAEMON}
 
     @property
     def guarded(self) -> bool:
@@ -265,20 +272,27 @@ class Machine:
 
     def adopt(self, config: Config) -> None:
         """Set the configuration for the running node or for the next start."""
-        if config != self.config:
-            if paused := self.check_faults.paused:
-                origins = system_origins(self.config.systems, config.systems)
-                self.check_faults.paused = {
-                    name: paused[one]
-                    for name in config.me.systems
-                    for one in origins[name]
-                    if one in paused
-                }
-            self.config = config
-            self._create_interfaces(config)
-            self.placement.adopt(config)
-            for reconfigured in self.world.observers.reconfigured:
-                reconfigured(self)
+        if config == self.config:
+            return
+        self._carry_pauses_over(config)
+        self.config = config
+        self._create_interfaces(config)
+        self.placement.adopt(config)
+        for reconfigured in self.world.observers.reconfigured:
+            reconfigured(self)
+
+    def _carry_pauses_over(self, config: Config) -> None:
+        """Move each pause to the systems that continue the paused one in a new configuration."""
+        paused = self.check_faults.paused
+        if not paused:
+            return
+        origins = system_origins(self.config.systems, config.systems)
+        self.check_faults.paused = {
+            name: paused[former_name]
+            for name in config.me.systems
+            for former_name in origins[name]
+            if former_name in paused
+        }
 
     def _create_interfaces(self, config: Config) -> None:
         """Create the interfaces that a configuration names."""
@@ -420,9 +434,12 @@ class Machine:
 
     def cease(self, point: Point, member: str | None = None) -> None:
         """Mark a data point, or one of its members, as no longer served, as after `down`."""
-        left = self._members.get(point, set())
-        left.discard(member) if member is not None else left.clear()
-        if point in self.addressed and not left:
+        members = self._members.get(point, set())
+        if member is None:
+            members.clear()
+        else:
+            members.discard(member)
+        if point in self.addressed and not members:
             self.addressed.discard(point)
             self._addressed_changed(point)
 
@@ -443,13 +460,16 @@ class Machine:
     def _update_served(self, point: Point) -> None:
         serves = point in self.addressed or bool(self.services.of(point))
         if serves != (point in self.served):
-            (self.served.add if serves else self.served.discard)(point)
+            if serves:
+                self.served.add(point)
+            else:
+                self.served.discard(point)
             for served_changed in self.world.observers.served_changed:
                 served_changed(self, point, serves)
 
     def _units(self, point: Point) -> list[SimulatedUnit]:
         system = self.config.systems.get(point[0])
-        return [self.services[one] for one in units_of(system, point[1])] if system else []
+        return [self.services[name] for name in units_of(system, point[1])] if system else []
 
     def service_works(self, point: Point) -> bool:
         """Return whether all configured units of a data point work."""
@@ -461,7 +481,9 @@ class Machine:
         if system is None or system.verify or system.verify_check:
             return self.service_works(point)
         states = {unit.state for unit in self._units(point)}
-        return states <= {UnitState.ACTIVE, *(() if system.units else (UnitState.FAILED,))}
+        if system.units:
+            return states <= {UnitState.ACTIVE}
+        return states <= {UnitState.ACTIVE, UnitState.FAILED}  # flip cannot see this crash
 
     def is_service(self, call: HookCall) -> bool:
         """Return whether a call is for a service, rather than for VIPs or plain resources."""
@@ -470,6 +492,7 @@ class Machine:
         point = call.system, call.datum
         if call.event != "down":
             return bool(self._units(point))
+        # `down` may belong to an earlier configuration, so check what is active here.
         plain = point in self.addressed and self.placement.gone(point)
         return not plain and (call.datum in self.services.units or bool(self._units(point)))
 
@@ -514,7 +537,8 @@ class Machine:
             self.serve(point)
 
     def vanished(self, address: Address) -> None:
-        if (point := self.placement.vacate(address)) is not None and self.placement.gone(point):
+        point = self.placement.vacate(address)
+        if point is not None and self.placement.gone(point):
             self.cease(point)
 
     def link_changed(self, name: str, link: Link | None) -> None:

@@ -35,9 +35,11 @@ class Reactor(Protocol):
         self, delay: float, callable: Callable[..., Any], /, *args: Any
     ) -> IDelayedCall: ...
 
-    def deliver(self, arrival: Callable[[], object]) -> None: ...
+    def deliver(self, arrival: Callable[[], object]) -> None:
+        """Queue input from a stream."""
 
-    def receive(self, arrival: Callable[[], object]) -> bool: ...
+    def receive(self, arrival: Callable[[], object]) -> bool:
+        """Queue a datagram; return whether it was read immediately."""
 
 
 class Network:
@@ -72,9 +74,9 @@ class Network:
         self.sent_bytes: Counter[str] = Counter()
         self.schedule = schedule
         self._rng = rng
-        self._cut: set[tuple[str, str]] = set()
+        self._cut: set[tuple[str, str]] = set()  # (source, target) pairs that drop packets
         self._detached: set[str] = set()
-        self._holding: set[tuple[str, str]] = set()
+        self._holding: set[tuple[str, str]] = set()  # pairs whose datagrams wait in `_held`
         self._held: list[tuple[Address, bytes, Address]] = []
         self._udp: dict[Address, _UDPPort] = {}
         self._tcp: dict[Address, Listener] = {}
@@ -97,7 +99,10 @@ class Network:
 
     def attach(self, address: str, attached: bool) -> None:
         """Bring a machine's network link up or down; while it is down, no packets pass."""
-        (self._detached.discard if attached else self._detached.add)(address)
+        if attached:
+            self._detached.discard(address)
+        else:
+            self._detached.add(address)
         self.changes += 1
 
     @property
@@ -180,6 +185,7 @@ class Network:
         return self._tcp.get(address)
 
     def send_datagram(self, source: Address, packet: bytes, target: Address) -> None:
+        """Count a datagram, and schedule its arrival subject to the network's faults."""
         here = source[0]
         there = target[0]
         self.sent[here] += 1

@@ -46,7 +46,7 @@ class WorldObserver:
         """Handle an interface coming up, going down or being removed."""
 
     def pause_changed(self, machine: Machine) -> None:
-        """A node has accepted `flip pause` or `flip resume`."""
+        """Handle a node accepting `flip pause` or `flip resume`."""
 
     def process_changed(self, machine: Machine) -> None:
         """Handle a process starting, exiting, freezing, resuming or receiving SIGTERM."""

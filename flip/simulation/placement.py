@@ -1,4 +1,9 @@
-"""The mapping between a machine's IP addresses and the data points that they belong to."""
+"""The mapping between a machine's IP addresses and the data points that they belong to.
+
+The simulated kernel knows only addresses, while the invariants and reports speak of data points. A
+`Machine` translates with its `Placement`. If a reconfiguration gives an assigned address to a
+different data point, the address counts for the old one until it is removed.
+"""
 
 from __future__ import annotations
 
@@ -74,13 +79,13 @@ def uplink(config: Config) -> str | None:
 
     This is the interface whose addresses share the longest prefix with the servers' addresses.
     """
-    alike: dict[str, int] = {}
-    own = {ip_address(server.ip) for server in config.servers.values()}
+    longest_prefix: dict[str, int] = {}
+    server_ips = {ip_address(server.ip) for server in config.servers.values()}
     for _, address in addresses_in(config):
         ip = ip_address(address.ip)
-        bits = max(map(partial(_common, ip), own))
-        alike[address.interface] = max(bits, alike.get(address.interface, bits))
-    return max(sorted(alike), key=alike.__getitem__, default=None)
+        bits = max(map(partial(_common_bits, ip), server_ips))
+        longest_prefix[address.interface] = max(bits, longest_prefix.get(address.interface, bits))
+    return max(sorted(longest_prefix), key=longest_prefix.__getitem__, default=None)
 
 
 def counterpart(config: Config, node: str, name: str | None) -> str | None:
@@ -88,14 +93,17 @@ def counterpart(config: Config, node: str, name: str | None) -> str | None:
     if seen_by(config, node).systems is config.systems:
         return name
     points = {point for point, address in addresses_in(config) if address.interface == name}
-    return next((one.interface for at, one in addresses_in(config, node) if at in points), name)
+    return next(
+        (address.interface for point, address in addresses_in(config, node) if point in points),
+        name,
+    )
 
 
-def _common(one: IPv4Address | IPv6Address, two: IPv4Address | IPv6Address) -> int:
+def _common_bits(first: IPv4Address | IPv6Address, second: IPv4Address | IPv6Address) -> int:
     """Return the length in bits of the common prefix of two addresses."""
-    if one.version != two.version:
+    if first.version != second.version:
         return 0
-    return one.max_prefixlen - (int(one) ^ int(two)).bit_length()
+    return first.max_prefixlen - (int(first) ^ int(second)).bit_length()
 
 
 class Placement:
@@ -104,8 +112,8 @@ class Placement:
     def __init__(self, config: Config, stack: Stack) -> None:
         self._stack = stack
         self._points: dict[Address, Point] = {}  # accumulated over all configurations
-        self._configured: dict[Address, Point] = {}
-        self._places: dict[Point, set[Address]] = {}
+        self._configured: dict[Address, Point] = {}  # in the current configuration
+        self._places: dict[Point, set[Address]] = {}  # current and former addresses
         self.adopt(config)
 
     def adopt(self, config: Config) -> None:
@@ -114,15 +122,17 @@ class Placement:
         self._addresses: dict[Point, list[Address]] = {}
         self._interfaces: dict[str, set[str]] = {}
         for point, configured in addresses_in(config):
-            virtual_mac = config.systems[point[0]].points[point[1]].config.get("virtual_mac")
+            system, datum = point
+            virtual_mac = config.systems[system].points[datum].config.get("virtual_mac")
             macvlan = macvlan_of(configured.interface, virtual_mac)
             address = configured._replace(interface=macvlan.name) if macvlan else configured
-            if self._configured.setdefault(address, point) == point:
+            first_point = self._configured.setdefault(address, point)
+            if first_point == point:
                 if address not in self._stack:
                     self._points[address] = point
                 self._places.setdefault(point, set()).add(address)
                 self._addresses.setdefault(point, []).append(address)
-                self._interfaces.setdefault(point[0], set()).add(configured.interface)
+                self._interfaces.setdefault(system, set()).add(configured.interface)
         if vips_of(config.systems.values()):
             self._stack.configure(*SUBNETS)
 
@@ -157,7 +167,9 @@ class Placement:
     def gone(self, point: Point) -> bool:
         """Return whether none of a data point's current or former addresses is assigned."""
         places = self._places.get(point, ())
-        return not any(one in self._stack and self._points.get(one) == point for one in places)
+        return not any(
+            address in self._stack and self._points.get(address) == point for address in places
+        )
 
     def connected(self, system: str) -> bool:
         """Return whether all interfaces used by a system's addresses are up."""

@@ -19,8 +19,14 @@ class Primaries:
         The first server in the placement order begins as the primary.
         """
         if system not in self._by_system:
-            resources = [one.resource for one in slots(config.systems[system])]
-            known = (self._by_resource[one] for one in resources if one in self._by_resource)
-            ids = self._by_system[system] = next(known, set(config.servers_of(system)[:1]))
+            resources = [slot.resource for slot in slots(config.systems[system])]
+            inherited = (
+                self._by_resource[resource]
+                for resource in resources
+                if resource in self._by_resource
+            )
+            # A renamed system shares the set of the system that had its resources before.
+            ids = next(inherited, set(config.servers_of(system)[:1]))
+            self._by_system[system] = ids
             self._by_resource |= dict.fromkeys(resources, ids)
         return self._by_system[system]

@@ -47,14 +47,16 @@ class VirtualReactor:
         self._network = network
         self._agenda = agenda
         self._clock = clock
-        self._reading = 0.0
+        self._reading = 0.0  # the latest result of `seconds`, which never decreases
+        # A heap of (time, sequence number, call). A call that was moved to an earlier time has a
+        # second, stale entry; `_next_timer` discards those.
         self._timers: list[tuple[float, int, DelayedCall]] = []
         self._count = 0
-        self._inbox: deque[_Call] = deque()
+        self._inbox: deque[_Call] = deque()  # input that the process has not read yet
         self._round: deque[_Call] = deque()  # the rest of a slow process's current iteration
-        self._busy_until: float | None = None
+        self._busy_until: float | None = None  # when a slow process runs its next callback
         self._wakes_at: float | None = None  # simulation time; all other wake-ups are stale
-        self._working = False
+        self._working = False  # true during an iteration, which calls `plan` at its end
         self._ports: list[Any] = []
 
     def seconds(self) -> float:
@@ -138,18 +140,21 @@ class VirtualReactor:
             self._agenda.at(when, partial(self._wake, when))
 
     def _wake(self, when: float) -> bool:
+        """Run a planned iteration, unless `plan` has since chosen a different time."""
         if when != self._wakes_at:
             return False
         self._wakes_at = None
         return self.iterate()
 
     def _next_timer(self) -> float | None:
+        """Return when the next timer is due, leaving its entry at the top of the heap."""
         timers = self._timers
         while timers:
             at, _, call = timers[0]
             if call.time == at and not (call.cancelled or call.called):
                 if call.delayed_time == 0:
                     return at
+                # The call was postponed, which Twisted records in `delayed_time`.
                 heapq.heappop(timers)
                 call.activate_delay()
                 self._count += 1
@@ -165,10 +170,10 @@ class VirtualReactor:
             if self.work > WORK or self._round:
                 return self._work_slowly(sockets_first)
             if sockets_first:
-                done = self._read()
-                return self._run_due() or done
-            done = self._run_due()
-            return self._read() or done
+                worked = self._read()
+                return self._run_due() or worked
+            worked = self._run_due()
+            return self._read() or worked
         finally:
             self._working = False
             self.plan()
@@ -177,16 +182,17 @@ class VirtualReactor:
         # Timers added during this iteration wait for the next one, after the sockets are read.
         due = self._next_timer()
         now = self.seconds() + RESOLUTION
-        last = self._count
+        last_old_timer = self._count
         if due is None or due > now:
             return False
         later = []
         while due is not None and due <= now:
             entry = heapq.heappop(self._timers)
-            if entry[1] > last:
+            _, number, call = entry
+            if number > last_old_timer:
                 later.append(entry)
             else:
-                self._run(entry[2])
+                self._run(call)
             due = self._next_timer()
         for entry in later:
             heapq.heappush(self._timers, entry)
@@ -200,6 +206,7 @@ class VirtualReactor:
         self._reading += WORK
 
     def _read(self) -> bool:
+        """Handle the input that is queued now; return whether there was any."""
         count = len(self._inbox)
         for _ in range(count):
             if self.dead:
@@ -218,11 +225,12 @@ class VirtualReactor:
         if self._agenda.now < self._busy_until:
             return False
         self._busy_until = None
-        self.seconds()
+        self.seconds()  # brings `_reading` up to date
         self._round.popleft()()
         return True
 
     def _begin_round(self, sockets_first: bool) -> None:
+        """Queue the due timers and the input as a slow process's next iteration."""
         if self._round:
             return
         timers: list[_Call] = []
@@ -266,8 +274,8 @@ class VirtualReactor:
         for stream in self.streams:
             stream.break_off(silently=silently)
         self.streams.clear()
-        for follow in self.at_end:
-            follow()
+        for callback in self.at_end:
+            callback()
 
     def listenUDP(
         self, port: int, protocol: Any, interface: str = "", maxPacketSize: int = 8192

@@ -14,7 +14,7 @@ from flip.simulation.report.series import total
 from flip.simulation.schedules import Schedule
 from flip.simulation.workers import worker_processes
 
-SHARE = 0.95
+SHARE = 0.95  # the quantile that is reported as `p95`
 
 
 @dataclass(frozen=True)
@@ -35,12 +35,12 @@ class AnswerDistribution:
 
 def spread(values: Sequence[float | None]) -> AnswerDistribution:
     """Return the distribution of `values`, in which None means that a run had no value."""
-    known = sorted(value for value in values if value is not None)
-    if not known:
+    ordered = sorted(value for value in values if value is not None)
+    if not ordered:
         return AnswerDistribution(None, None, None, 0, len(values))
-    ranks = (math.ceil(share * len(known)) - 1 for share in (0.5, SHARE))
-    median, p95 = (known[rank] for rank in ranks)
-    return AnswerDistribution(median, p95, known[-1], len(known), len(values))
+    median = ordered[math.ceil(0.5 * len(ordered)) - 1]
+    p95 = ordered[math.ceil(SHARE * len(ordered)) - 1]
+    return AnswerDistribution(median, p95, ordered[-1], len(ordered), len(values))
 
 
 @contextmanager
@@ -94,7 +94,7 @@ class RepeatedRuns:
 def spreads(runs: Sequence[Answers]) -> RepeatedRuns:
     """Return statistics over the results of one or more runs."""
     return RepeatedRuns(
-        failures=_by_name((_name_of(found), found) for run in runs for found in run.failures),
+        failures=_by_name((_name_of(failure), failure) for run in runs for failure in run.failures),
         data=_by_name(
             (f"{point.system} {point.datum}", point) for run in runs for point in run.data
         ),
@@ -110,17 +110,20 @@ def spreads(runs: Sequence[Answers]) -> RepeatedRuns:
 
 
 def _by_name(
-    found: Iterable[tuple[str, NodeFailure | Ownership]],
+    named_answers: Iterable[tuple[str, NodeFailure | Ownership]],
 ) -> dict[str, dict[str, AnswerDistribution]]:
-    gathered: dict[str, list[Any]] = {}
-    for name, answer in found:
-        gathered.setdefault(name, []).append(answer)
+    """Group the results of all runs by name, and return the statistics of each group."""
+    groups: dict[str, list[Any]] = {}
+    for name, answer in named_answers:
+        groups.setdefault(name, []).append(answer)
+    return {name: _statistics(answers) for name, answers in groups.items()}
+
+
+def _statistics(answers: Sequence[Any]) -> dict[str, AnswerDistribution]:
+    measurements = FAILURE if isinstance(answers[0], NodeFailure) else DATA
     return {
-        name: {
-            question: spread([ask(answer) for answer in answers])
-            for question, ask in (FAILURE if isinstance(answers[0], NodeFailure) else DATA).items()
-        }
-        for name, answers in gathered.items()
+        name: spread([measure(answer) for answer in answers])
+        for name, measure in measurements.items()
     }
 
 
@@ -132,6 +135,7 @@ def _longest(gaps: Iterable[Any]) -> float:
     return max((gap.length for gap in gaps), default=0.0)
 
 
+# The measurements of a `NodeFailure`, of an `Ownership` and of a whole run, by their JSON names.
 FAILURE: dict[str, Callable[[Any], float | None]] = {
     "suspected": lambda failure: failure.suspected,
     "down": lambda failure: failure.down,
@@ -154,7 +158,9 @@ CLUSTER: dict[str, Callable[[Answers], float | None]] = {
     "longest_unanswered": lambda run: max(
         (_longest(point.unanswered) for point in run.data), default=None
     ),
-    "longest_together": lambda run: max((_longest(p.together) for p in run.data), default=None),
+    "longest_together": lambda run: max(
+        (_longest(point.together) for point in run.data), default=None
+    ),
     "moves": lambda run: run.moves,
     "unnecessary": lambda run: run.unnecessary,
     "false_downs": lambda run: run.false_downs,

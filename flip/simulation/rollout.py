@@ -41,7 +41,9 @@ class Rollout:
     ) -> None:
         self.base = base
         self.done = False
-        self._begun = self._superseded = self._taken = False
+        self._begun = False
+        self._superseded = False
+        self._accepted_by_any = False
         self._refused: set[str] = set()  # nodes whose rejection has been reported
         self._world = world
         self._former = former
@@ -58,25 +60,31 @@ class Rollout:
             former._superseded = True
         self._begun = True
         self._former = None
-        self._stop()
+        self._stop_removed()
 
-    def _stop(self) -> None:
+    def _stop_removed(self) -> None:
         """Stop the removed nodes, and continue once they have released their resources."""
         world = self._world
-        gone = [one for id, one in world.machines.items() if id not in self.base.servers]
-        for machine in gone:
+        removed = [machine for id, machine in world.machines.items() if id not in self.base.servers]
+        for machine in removed:
             machine.retired = True
             if machine.reactor is not None:
                 machine.reactor.deliver(partial(_leave, machine))
-        if any(machine.node is not None for machine in gone):
-            world.schedule(RETRY_INTERVAL, self._stop)
+        if any(machine.node is not None for machine in removed):
+            world.schedule(RETRY_INTERVAL, self._stop_removed)
             return
-        for id in [id for id in self.base.servers if id not in world.machines]:
+        self._distribute()
+
+    def _distribute(self) -> None:
+        """Install the new machines, and schedule an offer of the file to each existing one."""
+        world = self._world
+        added = [id for id in self.base.servers if id not in world.machines]
+        for id in added:
             self._install(id, self.base)
         rng = random.Random(f"{world.seed} {world.now} rollout")
         order = list(self._members())
         rng.shuffle(order)
-        order.sort(key=lambda machine: not self.base.servers[machine.id].systems)
+        order.sort(key=lambda machine: not self.base.servers[machine.id].systems)  # arbiters last
         moments = sorted(rng.uniform(0, SPREAD) for _ in order)
         for machine, moment in zip(order, moments, strict=True):
             world.schedule(moment, partial(self._offer, machine))
@@ -84,39 +92,45 @@ class Rollout:
     def _members(self) -> Iterable[Machine]:
         """Return the machines that are in the cluster both before and after the change."""
         machines = self._world.machines.values()
-        return (one for one in machines if one.id in self.base.servers and not one.retired)
+        return (
+            machine
+            for machine in machines
+            if machine.id in self.base.servers and not machine.retired
+        )
 
     def _offer(self, machine: Machine) -> None:
-        if not (self.done or self._superseded) and all(map(self._has, self._members())):
+        """Try to give a machine the file, and retry until it has it or the rollout ends."""
+        if not (self.done or self._superseded) and all(map(self._has_file, self._members())):
             self._complete()  # this rollout reverts a change that no node had received
-        if self.done or self._superseded or self._has(machine):
+        if self.done or self._superseded or self._has_file(machine):
             return
         if machine.reactor is not None:
-            machine.reactor.deliver(partial(self._ask, machine))
-        elif self._taken or all(one.node is None for one in self._members()):
-            self._take(machine)  # takes effect at the node's next start
-        if not self._has(machine):
+            machine.reactor.deliver(partial(self._try_reload, machine))
+        elif self._accepted_by_any or all(member.node is None for member in self._members()):
+            self._give_file(machine)  # takes effect at the node's next start
+        if not self._has_file(machine):
             self._world.schedule(RETRY_INTERVAL, partial(self._offer, machine))
 
-    def _ask(self, machine: Machine) -> None:
-        if self.done or self._superseded or self._has(machine):
+    def _try_reload(self, machine: Machine) -> None:
+        if self.done or self._superseded or self._has_file(machine):
             return
         try:
-            self._take(machine)
+            self._give_file(machine)
         except ConfigError as error:
-            why = "; ".join(map(str, error.problems))
-            self._world.note(f"{machine.id} rejects the new configuration: {why}")
-            for refused in self._world.observers.refused if machine.id not in self._refused else ():
-                refused(machine, why)
+            reason = "; ".join(map(str, error.problems))
+            self._world.note(f"{machine.id} rejects the new configuration: {reason}")
+            if machine.id not in self._refused:
+                for refused in self._world.observers.refused:
+                    refused(machine, reason)
             self._refused.add(machine.id)
 
-    def _take(self, machine: Machine) -> None:
+    def _give_file(self, machine: Machine) -> None:
         self._give(machine.id, self.base)
-        self._taken = True
-        if all(map(self._has, self._members())):
+        self._accepted_by_any = True
+        if all(map(self._has_file, self._members())):
             self._complete()
 
-    def _has(self, machine: Machine) -> bool:
+    def _has_file(self, machine: Machine) -> bool:
         return machine.config == seen_by(self.base, machine.id)
 
     def _complete(self) -> None:
@@ -134,7 +148,7 @@ def follow(before: Config, after: Config) -> None:
 
     :raises ConfigError: a restart is required; gives the same reasons as `flip reload`.
     """
-    problems = tuple(one.problem for one in obstacles(before, after))
+    problems = tuple(obstacle.problem for obstacle in obstacles(before, after))
     if problems:
         raise ConfigError(str(after.path), problems)
 

@@ -66,15 +66,15 @@ def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:
     models = list(servers.values())
     port = max(server["port"] for server in servers.values())
     voters = list(servers)[:MAX_VOTERS]
-    prefix = "n"
+    prefix = "n"  # lengthened until no new ID can clash with an existing one
     while any(f"{prefix}{number}" in servers for number in range(count + 1)):
         prefix += "n"
     for number in range(len(models) + 1, count + 1):
         model = models[(number - 1) % len(models)]
         systems = model.get("systems", model.get("system", []))
-        own = {name: model[name] for name in ("config", "system_config") if name in model}
+        overrides = {name: model[name] for name in ("config", "system_config") if name in model}
         server = {"ip": "127.0.0.1", "port": port, "systems": [*systems]}
-        servers[f"{prefix}{number}"] = server | own
+        servers[f"{prefix}{number}"] = server | overrides
     if count > len(models):
         grown.pop("quorum", None)
         for system in grown["cluster"]["system"].values():

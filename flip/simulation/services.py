@@ -1,6 +1,10 @@
 """A simulated host's services: systemd's units, and what hooks beside the provider start.
 
 Jobs belong to the host, as they do to systemd: they go on when the process that asked has died.
+
+A unit has at most one job, a start or a stop. `Services.systemctl` queues it, and replies when it
+ends. "Hooks beside the provider" are `alive` and `down` hooks of a system whose addresses flip
+manages itself; their service is modelled as one unit.
 """
 
 from __future__ import annotations
@@ -41,6 +45,7 @@ class SimulatedUnit:
     :ivar point: the data point for which flip runs it; None if it is stopped or a stray.
     :ivar stack: all units of that data point, in the order in which they start.
     :ivar job: the verb of the queued or running job, whose results go to `waiting`.
+    :ivar changes: counts its changes of state; a pending timer is void once this has changed.
     :ivar restart_delay: the `RestartSec=` of a unit with `Restart=always`; otherwise None.
     :ivar result: how its last run ended, until systemd restarts it.
     """
@@ -77,7 +82,7 @@ class Services:
     :ivar failing: the (verb, unit) pairs whose jobs fail.
     :ivar slow: the seconds that the jobs of some (verb, unit) pairs take.
     :ivar boots: the number of power losses.
-    :ivar crash_observer: that of the latest process to listen.
+    :ivar crash_observer: is told of crashes; the most recently started process sets it.
     """
 
     def __init__(
@@ -118,9 +123,12 @@ class Services:
 
     def adopt(self, point: Point, stack: Sequence[str]) -> None:
         """Count the units that already run for a data point whose `alive` begins."""
-        for unit in map(self.__getitem__, stack):
+        for name in stack:
+            unit = self[name]
             if unit.runs and (unit.point, unit.stack) != (point, tuple(stack)):
-                before, unit.point, unit.stack = unit.point, point, tuple(stack)
+                before = unit.point
+                unit.point = point
+                unit.stack = tuple(stack)
                 self._changed(unit, before, None)
 
     def systemctl(
@@ -135,7 +143,7 @@ class Services:
         :param call: the hook call that runs it, and `stack` its units; None for an operator.
         """
         verb = arguments[0]
-        units = [self[one] for one in arguments[arguments.index("--") + 1 :]]
+        units = [self[name] for name in arguments[arguments.index("--") + 1 :]]
         if verb == "show":
             reply((0, "\n".join(map(_shown, units))))
         elif verb == "reset-failed":
@@ -164,7 +172,9 @@ class Services:
         """Begin a unit's job, unless it must wait for a change that is under way."""
         if unit.job is None or unit.state is UnitState.DEACTIVATING:
             return
-        if unit.state is UnitState.ACTIVE if unit.job == "start" else not unit.runs:
+        is_active = unit.state is UnitState.ACTIVE
+        already_done = is_active if unit.job == "start" else not unit.runs
+        if already_done:
             self._finish(unit, good=True)
         elif unit.job == "stop":
             self._begin(unit, "stop", UnitState.DEACTIVATING)
@@ -172,27 +182,32 @@ class Services:
             self._begin(unit, "start", UnitState.ACTIVATING)
 
     def _begin(self, unit: SimulatedUnit, verb: str, state: UnitState) -> None:
+        """Put a unit into a transitional state, and schedule the end of that transition."""
         call, stack = self._callers[unit.name]
         self.set(unit, state, call, stack)
         key = (verb, unit.name)
-        number = unit.changes
+        changes_at_start = unit.changes
         good = key not in self.failing
-        takes = self.slow.get(key) or JOB_TIME.draw(self._rng)
+        duration = self.slow.get(key) or JOB_TIME.draw(self._rng)
         if key in self.slow:
-            self._slow_until = max(self._slow_until, self._clock.seconds() + takes)
+            self._slow_until = max(self._slow_until, self._clock.seconds() + duration)
 
         def end() -> bool:
-            if unit.changes != number:
+            if unit.changes != changes_at_start:
                 return False
-            ends = UnitState.ACTIVE if verb == "start" else UnitState.INACTIVE
-            self.set(unit, ends if good else UnitState.FAILED, leftover=verb == "stop" and not good)
+            final_state = UnitState.ACTIVE if verb == "start" else UnitState.INACTIVE
+            self.set(
+                unit,
+                final_state if good else UnitState.FAILED,
+                leftover=verb == "stop" and not good,
+            )
             if unit.job == verb:
                 self._finish(unit, good=good or verb == "stop")  # as `systemctl stop` does
             else:
                 self._proceed(unit)
             return True
 
-        self._clock.after(takes, end)
+        self._clock.after(duration, end)
 
     def _finish(self, unit: SimulatedUnit, *, good: bool) -> None:
         waiting = unit.waiting
@@ -236,10 +251,10 @@ class Services:
             return
         self.set(unit, UnitState.ACTIVATING)
         unit.result = result
-        number = unit.changes
+        changes_at_exit = unit.changes
 
         def restart() -> bool:
-            if unit.changes != number:
+            if unit.changes != changes_at_exit:
                 return False
             unit.restarts += 1
             self._begin(unit, "start", UnitState.ACTIVATING)
@@ -284,6 +299,7 @@ class SimulatedCrashSource:
 
 
 def _shown(unit: SimulatedUnit) -> str:
+    """Return the output of `systemctl show` for a unit."""
     result = "exit-code" if unit.state is UnitState.FAILED else unit.result
     return (
         f"LoadState=loaded\nActiveState={unit.state.value}\nResult={result}\n"

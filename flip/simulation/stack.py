@@ -1,4 +1,9 @@
-"""A machine's network stack: links and addresses, which outlive processes."""
+"""A machine's network stack: links and addresses, which outlive processes.
+
+Each `Machine` has one `Stack`. A simulated process changes it through `kernel.SimulatedKernel`, and
+faults change it directly. An address with a lifetime expires as it does in Linux (`lifetimes`). A
+macvlan is an extra interface on top of a parent, which gives its addresses a virtual MAC address.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +45,7 @@ class _Entry(NamedTuple):
     """The state of an assigned address.
 
     :ivar end: the end of its lifetime, on the machine's clock.
+    :ivar marked: whether it carries the mark of an address that flip has added.
     :ivar anchor: the anchor address whose lifetime it shares, if any.
     """
 
@@ -84,7 +90,7 @@ class Stack:
         self._agenda = agenda
         self._clock = clock
         self._number = number
-        self._made = 0  # interfaces created so far
+        self._created = 0  # interfaces created so far
         self._links: dict[str, Link] = {}
         self._entries: dict[Address, _Entry] = {}
         self._watchers: list[Watcher] = []
@@ -110,7 +116,9 @@ class Stack:
 
     def mac_of(self, ip: str, link: str | None = None) -> str | None:
         """Return the MAC address that answers for an IP address, on one link or any; or None."""
-        for address in () if ip in self.filtered else self._entries:
+        if ip in self.filtered:
+            return None
+        for address in self._entries:
             if address.ip != ip or link not in (None, parent_of(address.interface, self._links)):
                 continue
             if self.reachable(address) and not self._is_muted(address):
@@ -122,7 +130,8 @@ class Stack:
 
     def prolong_muting(self, addresses: Collection[Address], seconds: float) -> int:
         """Mute addresses for a limited time; return their key in `prolonged`."""
-        descriptor = self._descriptors = self._descriptors + 1
+        self._descriptors += 1
+        descriptor = self._descriptors
         self.prolonged[descriptor] = frozenset(addresses)
         self._agenda.after(seconds, lambda: self.prolonged.pop(descriptor, None))
         return descriptor
@@ -148,23 +157,24 @@ class Stack:
         if isinstance(change, RemoveAddress):
             self.remove(address)
             self.remove_empty_macvlans()
-        elif (change.macvlan.parent if change.macvlan else address.interface) not in self._links:
+            return None
+        device = change.macvlan.parent if change.macvlan else address.interface
+        if device not in self._links:
             return AddressError(f"({address}: no such device)", errno.ENODEV)
-        else:
-            valid = self._seconds(change)
-            if valid is not None and valid < 1:
-                return AddressError(f"({address}: its deadline has passed)", errno.ETIME)
-            if change.macvlan is not None and address.interface not in self._links:
-                self._create(change.macvlan)
-            self._add(change, valid)
+        valid = self._seconds(change)
+        if valid is not None and valid < 1:
+            return AddressError(f"({address}: its deadline has passed)", errno.ETIME)
+        if change.macvlan is not None and address.interface not in self._links:
+            self._create(change.macvlan)
+        self._add(change, valid)
         return None
 
     def _create(self, macvlan: Macvlan) -> None:
-        self._made += 1
+        self._created += 1
         parent = self._links[macvlan.parent]
         self.put_link(
             parent._replace(
-                number=self._made + 1, name=macvlan.name, mac=macvlan.mac, lower=parent.number
+                number=self._created + 1, name=macvlan.name, mac=macvlan.mac, lower=parent.number
             )
         )
 
@@ -181,10 +191,11 @@ class Stack:
         """Return the requested lifetime, shortened if necessary to end by the deadline."""
         if request.by is None:
             return request.valid
-        left = math.floor(request.by - self._clock.seconds())
-        return left if request.valid is None else min(request.valid, left)
+        remaining = math.floor(request.by - self._clock.seconds())
+        return remaining if request.valid is None else min(request.valid, remaining)
 
     def _add(self, request: AddAddress, valid: int | None) -> None:
+        """Add or renew an address, for `valid` seconds or, with None, permanently."""
         address = request.address
         existing = self._entries.get(address)
         end = math.inf if valid is None else self._clock.seconds() + valid
@@ -221,12 +232,15 @@ class Stack:
                 watcher.vanished(address)
 
     def _lapse(self, address: Address) -> None:
+        """Remove an expired address or, if it is an anchor, those that share its lifetime."""
         ending = [address]
         if address not in self._entries:
-            ending = [one for one, entry in self._entries.items() if entry.anchor == address]
-        for one in ending:
-            self.lapsing(one)
-            self.remove(one)
+            ending = [
+                anchored for anchored, entry in self._entries.items() if entry.anchor == address
+            ]
+        for expired in ending:
+            self.lapsing(expired)
+            self.remove(expired)
 
     def put_link(self, link: Link) -> None:
         """Add an interface, or replace the attributes of the one with its name."""
@@ -246,7 +260,7 @@ class Stack:
         if name in self._links:
             for macvlan in self._macvlans_on(self._links[name]):
                 self.pull_out(macvlan)
-            for address in [one for one in self._entries if one.interface == name]:
+            for address in [address for address in self._entries if address.interface == name]:
                 self.remove(address)
             del self._links[name]
             self._notify_link(name)
@@ -254,15 +268,15 @@ class Stack:
     def plug_in(self, name: str) -> None:
         """Create an interface; a re-created interface gets a new index."""
         if name not in self._links:
-            self._made += 1
-            mac = bytes((2, 0, 0, *self._number.to_bytes(2, "big"), self._made % 256))
-            self.put_link(Link(self._made + 1, name, mac, up=True, announces=name != "lo"))
+            self._created += 1
+            mac = bytes((2, 0, 0, *self._number.to_bytes(2, "big"), self._created % 256))
+            self.put_link(Link(self._created + 1, name, mac, up=True, announces=name != "lo"))
             self.configure()
 
     def lose_power(self) -> None:
         """Remove all addresses and macvlans except the host's own, as a power loss does."""
         self.prolonged.clear()
-        for address in [one for one in self._entries if one not in self._own]:
+        for address in [address for address in self._entries if address not in self._own]:
             self.remove(address)
         self.remove_empty_macvlans()
 

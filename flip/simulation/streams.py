@@ -1,4 +1,9 @@
-"""Simulated TCP: ordered delivery, retransmission, and resets when a process dies."""
+"""Simulated TCP: ordered delivery, retransmission, and resets when a process dies.
+
+A `Connector` creates a pair of `Stream` objects, one for each end. A stream queues its writes and
+its close as callbacks for the peer, and has at most one batch of them in flight, which preserves
+their order.
+"""
 
 from __future__ import annotations
 
@@ -64,22 +69,23 @@ class Connector:
             self._retries += 1
 
     def _answer(self) -> None:
+        """Complete the handshake, or refuse the connection if no process listens."""
         listener = self._network.listener(self._target)
-        near = self._reactor
+        reactor = self._reactor
         here = self._reactor.address
-        if self._over or near.dead:
+        if self._over or reactor.dead:
             return
         if listener is None:
-            near.deliver(partial(self.fail, ConnectionRefusedError()))
+            reactor.deliver(partial(self.fail, ConnectionRefusedError()))
             return
-        stream = Stream(self._network, near, self._target[0])
+        stream = Stream(self._network, reactor, self._target[0])
         peer = Stream(self._network, listener.reactor, here)
         stream.peer = peer
         peer.peer = stream
         listener.reactor.deliver(
             lambda: peer.open(listener.factory.buildProtocol(_address(here, 1)))
         )
-        near.deliver(partial(self.succeed, stream))
+        reactor.deliver(partial(self.succeed, stream))
 
     def succeed(self, stream: Stream) -> None:
         if self._finish():
@@ -101,6 +107,7 @@ class Connector:
         self.stopConnecting()
 
     def _finish(self) -> bool:
+        """End the attempt; return False if it had already ended."""
         if self._over:
             return False
         self._over = True
@@ -121,11 +128,11 @@ class Stream:
         self._reactor = reactor
         self._peer_address = peer_address
         self._protocol: Any = None
-        self._early: list[bytes] = []
+        self._early: list[bytes] = []  # data that arrived before the protocol was attached
         self._closed = False
         self._queue: list[Callable[[], None]] = []  # events not yet sent to the peer, in order
         self._largest = 0  # the bytes of the largest write among those
-        self._sending = False
+        self._sending = False  # true while a transmission is under way
         self._retries = 0
         reactor.streams[self] = None
 
@@ -191,6 +198,7 @@ class Stream:
             self._transmit()
 
     def _transmit(self) -> None:
+        """Send everything that is queued, or retry later if the network drops it."""
         network = self._network
         if network.carries(self._reactor.address, self._peer_address, self._largest):
             self._retries = 0

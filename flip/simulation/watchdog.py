@@ -11,6 +11,7 @@ from flip.simulation.clock import Clock
 
 DEVICE = "/dev/simulated-watchdog"
 TIMEOUT = 60  # seconds; what the driver starts with
+# The error text of each defect. A "coarse" device works, but refuses a shorter timeout.
 DEFECTS = {
     "missing": "does not exist",
     "nowayout": "is nowayout",
@@ -29,7 +30,7 @@ class Watchdog:
     :ivar hidden_shortest: a least timeout that the driver enforces but does not publish.
     :ivar expiry: the time of the reset on the machine's clock; None while the device is disarmed.
     :ivar holder: the handle that has the device open.
-    :ivar arming: the record in the node's state directory.
+    :ivar arming: the record, in the node's state directory, that flip has armed the device.
     """
 
     def __init__(self, clock: Clock, reset: Callable[[], None]) -> None:

@@ -2,6 +2,10 @@
 
 The seed fully determines a run. Observers such as `flip.simulation.invariants` may check safety
 rules; a violation raises `Violation` with the seed and the most recent events.
+
+There are three ways to change the configuration. `change` and `move` use the production commands
+and consensus (`Administrator`). `roll_out` reloads one node after the other without consensus
+(`Rollout`). `reload` and `offer` act on a single machine.
 """
 
 from __future__ import annotations
@@ -108,7 +112,7 @@ class World(Environment[Machine]):
 
     def reload(self, id: str, base: Config) -> None:
         """Force a node to switch to a different configuration, bypassing the reload checks."""
-        self._follow(base)
+        self._set_base(base)
         self._node(id).follow(self.configuration_of(id, base))
         self.note(f"{id} switches to a new configuration")
 
@@ -118,14 +122,14 @@ class World(Environment[Machine]):
         :raises ConfigError: the node rejected the file and keeps its current configuration.
         """
         before = self.base
-        self._follow(base)
+        self._set_base(base)
         try:
             if self.machines[id].node is None:
                 self.machines[id].adopt(self.configuration_of(id, base))
             else:
                 self._node(id).reload(self.configuration_of(id, base))
         except ConfigError:
-            self._follow(before)
+            self._set_base(before)
             raise
         self.note(f"{id} has a new configuration")
 
@@ -134,17 +138,17 @@ class World(Environment[Machine]):
         assert isinstance(node, SimulatedNode)
         return node
 
-    def _follow(self, base: Config) -> None:
+    def _set_base(self, base: Config) -> None:
         self.base = base
         if base not in self.configurations:
             self.configurations.append(base)
 
     def install(self, id: str, base: Config) -> None:
         """Add a machine with the same hook time and uplink as the others, without starting it."""
-        like = next(iter(self.machines.values()))
+        model = next(iter(self.machines.values()))
         machine = self.machines[id] = self._machine(self.configuration_of(id, base))
-        machine.hook_time = like.hook_time
-        machine.uplink = like.uplink
+        machine.hook_time = model.hook_time
+        machine.uplink = model.uplink
         machine.retired = True
         for reconfigured in self.observers.reconfigured:
             reconfigured(machine)
@@ -184,7 +188,11 @@ class World(Environment[Machine]):
         self.agree(self._description)
         file = shared(self._description)
         revision = first(file, {id: id for id in self.machines})
-        document = encode(structs.replace(revision, homes={k: dict(v) for k, v in homes.items()}))
+        document = encode(
+            structs.replace(
+                revision, homes={system: dict(owners) for system, owners in homes.items()}
+            )
+        )
         for id, machine in self.machines.items():
             state = AcceptorState(id, revision.number, document, base=encode(file))
             machine.disk.saved[AGREEMENT] = serialized(state)
@@ -218,9 +226,9 @@ class World(Environment[Machine]):
         config = machine.config
         if not self._consensus or machine.retired or config.joining:
             return
-        latest = max(one.config.revision for one in self.machines.values())
+        latest = max(peer.config.revision for peer in self.machines.values())
         if config.revision == latest:
-            self._follow(config)
+            self._set_base(config)
 
     def warm_start(self) -> None:
         """Start all nodes as if they had already finished the initial sync.

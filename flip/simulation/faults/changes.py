@@ -115,8 +115,8 @@ class MoveTo(SingleEvent):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        name, _, target = what.rpartition("/")
+        subject, span = notation.timed(text)
+        name, _, target = subject.rpartition("/")
         if not (name and target):
             raise BadFault("the name or the node is missing")
         return cls(span, name, target)
@@ -130,7 +130,7 @@ class MoveTo(SingleEvent):
         return (self.target,)
 
     def problems(self, config: Config) -> Iterator[str]:
-        from flip.reconfiguration.move_edit import select  # late, like all of the node
+        from flip.reconfiguration.move_edit import select  # deferred, to keep parsing light
 
         try:
             select(config.systems, self.name)
@@ -158,8 +158,8 @@ class Reinstall(NodeFault):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        nodes, _, file = what.partition("/")
+        subject, span = notation.timed(text)
+        nodes, _, file = subject.partition("/")
         if not file:
             raise BadFault("the file name is missing")
         return cls(span, notation.names(nodes), file)

@@ -40,15 +40,15 @@ class BlindDetector(NodeFault):
         from flip.simulation.blind_view import BlindView
 
         machine.blind = True
-        self._see(machine, BlindView)
+        self._install_view(machine, BlindView)
 
     def clear(self, machine: Machine) -> None:
         from flip.reconciler.cluster_view import ClusterView
 
         machine.blind = False
-        self._see(machine, ClusterView)
+        self._install_view(machine, ClusterView)
 
-    def _see(self, machine: Machine, view: type[ClusterView]) -> None:
+    def _install_view(self, machine: Machine, view: type[ClusterView]) -> None:
         if machine.node is not None:
             reconciler = machine.node.parts.reconciler
             # Swapping the class preserves the view's state and keeps it receiving updates.

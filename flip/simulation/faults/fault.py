@@ -1,4 +1,9 @@
-"""Base classes for faults, and their scheduling in a simulated world."""
+"""Base classes for faults, and their scheduling in a simulated world.
+
+A fault is an immutable value that is parsed from one line, such as ``kill flip1@5-20``.
+`schedule_faults` calls its `impose` at the start time and its `lift` at the end time. `NodeFault`
+and `Scoped` implement these with `inject` and `clear`, which act on one machine.
+"""
 
 from __future__ import annotations
 
@@ -116,8 +121,8 @@ class NodeFault(Fault):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        return cls(span, notation.names(what))
+        subject, span = notation.timed(text)
+        return cls(span, notation.names(subject))
 
     @property
     def rest(self) -> str:
@@ -132,11 +137,11 @@ class NodeFault(Fault):
             self.inject(world[node])
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
-        alike = [other for other in others if isinstance(other, type(self))]
+        same_kind = [other for other in others if isinstance(other, type(self))]
         for node in self.nodes:
-            still = [other for other in alike if node in other.nodes]
-            if still:
-                still[-1].inject(world[node])
+            remaining = [other for other in same_kind if node in other.nodes]
+            if remaining:
+                remaining[-1].inject(world[node])
             else:
                 self.clear(world[node])
 
@@ -166,8 +171,8 @@ class Scoped(Fault):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        nodes, slash, name = what.partition("/")
+        subject, span = notation.timed(text)
+        nodes, slash, name = subject.partition("/")
         return cls(span, notation.names(nodes), name if slash else None)
 
     @property
@@ -194,10 +199,10 @@ class Scoped(Fault):
                 self.inject(world[node], name)
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
-        known = [(node, one) for node in self.nodes for one in world.configurations]
-        for node, config in known:
-            for name in self._targets(config, node):
-                self.clear(world[node], name)
+        for node in self.nodes:
+            for config in world.configurations:  # the part may belong to an earlier one
+                for name in self._targets(config, node):
+                    self.clear(world[node], name)
         for other in others:
             if isinstance(other, type(self)):
                 other.impose(world)

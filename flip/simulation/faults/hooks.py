@@ -38,14 +38,14 @@ class _HookFault(Fault):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        nodes, slash, hook = what.partition("/")
-        event, more, datum = hook.partition("/")
+        subject, span = notation.timed(text)
+        nodes, slash, hook = subject.partition("/")
+        event, second_slash, datum = hook.partition("/")
         if not slash:
             raise BadFault('the hook is missing: add "/alive" or "/down" after the nodes')
         if event not in EVENTS:
             raise BadFault(f"{shown(event)} is not a hook{suggestion(event, EVENTS)}")
-        return cls(span, notation.names(nodes), event, datum if more else None)
+        return cls(span, notation.names(nodes), event, datum if second_slash else None)
 
     @property
     def rest(self) -> str:
@@ -72,7 +72,7 @@ class _HookFault(Fault):
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for node in self.nodes:
             affected = self.affected(world[node])
-            affected -= {one for one in affected if self._matches(*one)}
+            affected -= {hook for hook in affected if self._matches(*hook)}
         for other in others:
             if isinstance(other, type(self)):
                 other.impose(world)
@@ -89,7 +89,8 @@ class _HookFault(Fault):
     def _systems(self, config: Config, node: str) -> Iterator[System]:
         for name in config.servers[node].systems:
             system = config.systems[name]
-            if (system.runs_programs and not system.units) or (self.of_kernel and system.provider):
+            has_hooks = system.runs_programs and not system.units
+            if has_hooks or (self.of_kernel and system.provider):
                 yield system
 
     @abstractmethod
@@ -145,17 +146,19 @@ class SlowHook(_HookFault):
 
 @dataclass(frozen=True)
 class _CheckFault(Scoped):
+    """Base class for faults of health checks; a part is SYSTEM or SYSTEM/CHECK."""
+
     form: ClassVar[str] = "NODE[,NODE][/SYSTEM[/CHECK]]@TIME[-TIME]"
     part: ClassVar[str] = "health-checked system"
     lacking: ClassVar[str] = "has no system with a health check"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        found = []
+        names = []
         for name in config.servers[node].systems:
-            probed = [one for one in config.systems[name].checks if one.kind != "link"]
+            probed = [check for check in config.systems[name].checks if check.kind != "link"]
             if probed:
-                found += [name, *(f"{name}/{one.name}" for one in probed if one.name)]
-        return found
+                names += [name, *(f"{name}/{check.name}" for check in probed if check.name)]
+        return names
 
     def inject(self, machine: Machine, name: str) -> None:
         self.affected(machine).add(name)

@@ -126,19 +126,24 @@ def check(
     :param files: later configurations, by the file name that `apply` faults use.
     :raises BadFault: at least one fault is invalid; the error lists all of them.
     """
-    applied = [one for one in faults if isinstance(one, changes.Apply)]
-    found = [
+    errors = [
         f"{shown(str(fault))}: there is no such file"
         for fault in faults
         if isinstance(fault, changes.Apply | changes.Reinstall) and fault.file not in files
     ]
-    applied = sorted((one for one in applied if one.file in files), key=lambda one: one.span.begin)
+    applied = [
+        fault for fault in faults if isinstance(fault, changes.Apply) and fault.file in files
+    ]
+    applied.sort(key=lambda change: change.span.begin)
     for fault in faults:
-        before = [files[one.file] for one in applied if one.span.begin < fault.span.begin]
-        problems = _problems(fault, (config, *before)[-1], duration)
-        found += [f"{shown(str(fault))}: {problem}" for problem in problems]
-    if found:
-        raise BadFault("; ".join(found))
+        current = config  # the configuration when the fault begins
+        for change in applied:
+            if change.span.begin < fault.span.begin:
+                current = files[change.file]
+        for problem in _problems(fault, current, duration):
+            errors.append(f"{shown(str(fault))}: {problem}")
+    if errors:
+        raise BadFault("; ".join(errors))
 
 
 def _problems(fault: Fault, config: Config, duration: float) -> Iterator[str]:

@@ -20,6 +20,8 @@ FOREIGN_MAC = "02:ff:ff:ff:ff:ff"  # MAC address of the conflicting host
 
 @dataclass(frozen=True)
 class _OfInterface(Scoped):
+    """Base class for faults of the interfaces that carry VIPs or have a link check."""
+
     form: ClassVar[str] = "NODE[,NODE][/INTERFACE]@TIME[-TIME]"
     part: ClassVar[str] = "interface"
     lacking: ClassVar[str] = "has no addresses that flip manages itself"
@@ -147,7 +149,9 @@ class Conflict(Fault):
     def problems(self, config: Config) -> Iterator[str]:
         from flip.simulation.placement import provided
 
-        data = [d for system in config.systems.values() if provided(system) for d in system.data]
+        data = [
+            datum for system in config.systems.values() if provided(system) for datum in system.data
+        ]
         if self.datum not in data:
             hint = suggestion(self.datum, data)
             yield f"flip does not manage the address {shown(self.datum)}{hint}"

@@ -42,8 +42,8 @@ class _Partition(Fault):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        return cls(span, tuple(notation.names(group) for group in what.split("/")))
+        subject, span = notation.timed(text)
+        return cls(span, tuple(notation.names(group) for group in subject.split("/")))
 
     @property
     def rest(self) -> str:
@@ -125,9 +125,9 @@ class _Setting(Fault):
         self.change(world.network)
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
-        still = [other for other in others if isinstance(other, type(self))]
-        if still:
-            still[-1].change(world.network)
+        remaining = [other for other in others if isinstance(other, type(self))]
+        if remaining:
+            remaining[-1].change(world.network)
         else:
             self.reset(world)
 
@@ -153,8 +153,8 @@ class _Share(_Setting):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        return cls(span, notation.share(what))
+        percentage, span = notation.timed(text)
+        return cls(span, notation.share(percentage))
 
     @property
     def rest(self) -> str:
@@ -224,8 +224,8 @@ class Latency(_Setting):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        return cls(span, *notation.milliseconds(what))
+        delays, span = notation.timed(text)
+        return cls(span, *notation.milliseconds(delays))
 
     @property
     def rest(self) -> str:
@@ -274,7 +274,7 @@ class NoTCP(NodeFault):
     offered: ClassVar[bool] = False
 
     def inject(self, machine: Machine) -> None:
-        machine.world.network.largest_write[machine.address] = -1
+        machine.world.network.largest_write[machine.address] = -1  # no connection opens
 
     def clear(self, machine: Machine) -> None:
         machine.world.network.largest_write.pop(machine.address, None)

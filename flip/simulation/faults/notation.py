@@ -76,10 +76,10 @@ def timed(text: str) -> tuple[str, Span]:
 
     :raises BadFault: the time is missing or invalid.
     """
-    what, at, time = text.rpartition("@")
+    subject, at, time = text.rpartition("@")
     if not at:
         raise BadFault("the time is missing: append @ and a time in seconds")
-    return what, Span.parse(time)
+    return subject, Span.parse(time)
 
 
 def names(text: str) -> tuple[str, ...]:
@@ -87,13 +87,13 @@ def names(text: str) -> tuple[str, ...]:
 
     :raises BadFault: an ID is empty or repeated.
     """
-    found = tuple(name.strip() for name in text.split(","))
-    if not all(found):
-        raise BadFault("a node ID is empty" if found != ("",) else "no node is given")
-    for name in found:
-        if found.count(name) > 1:
+    ids = tuple(name.strip() for name in text.split(","))
+    if not all(ids):
+        raise BadFault("a node ID is empty" if ids != ("",) else "no node is given")
+    for name in ids:
+        if ids.count(name) > 1:
             raise BadFault(f"{shown(name)} is listed twice")
-    return found
+    return ids
 
 
 def measured(text: str) -> tuple[tuple[str, ...], str, Span]:
@@ -101,8 +101,8 @@ def measured(text: str) -> tuple[tuple[str, ...], str, Span]:
 
     :raises BadFault: a part is missing or invalid.
     """
-    what, span = timed(text)
-    nodes, colon, value = what.rpartition(":")
+    subject, span = timed(text)
+    nodes, colon, value = subject.rpartition(":")
     if not colon:
         raise BadFault("the value is missing: add : and a value after the nodes")
     return names(nodes), value, span

@@ -1,4 +1,8 @@
-"""Operator commands (drain, pause and confirm-down), and the loss of the witness."""
+"""Operator commands (drain, pause and confirm-down), and the loss of the witness.
+
+A node may be down when a command is due. Drain and pause therefore record the wanted state on the
+`Machine`, and retry the command until the node has accepted it. In both, `name` is a system.
+"""
 
 from __future__ import annotations
 
@@ -58,24 +62,28 @@ def _drain(machine: Machine, name: str, drained: bool) -> None:
     if machine.drained[name] is not drained or machine.drain_acknowledged.get(name) is drained:
         return
     if machine.node is not None and machine.reactor is not None and not machine.reactor.frozen:
-        machine.drain_acknowledged.pop(
-            name, None
-        )  # until the reply, the state after a restart is unknown
-        machine.drain_commanded_at[name] = machine.world.now
-        failback = machine.node.parts.reconciler.failback
-        if drained:
-            # The drain may spread to systems that the node does not have at present.
-            for other in machine.drain_acknowledged.keys() - machine.config.me.systems:
-                del machine.drain_acknowledged[other]
-            answer = failback.drain(None if machine.drained_node else (name,))
-        else:
-            answer = failback.undrain((name,) if any(machine.drained.values()) else None)
-        answer.addCallback(lambda durable: _done(machine, name, drained, durable))
+        _send_drain(machine, name, drained)
     if machine.drain_acknowledged.get(name) is not drained:
         machine.world.schedule(RETRY_INTERVAL, lambda: _drain(machine, name, drained))
 
 
-def _done(machine: Machine, name: str, drained: bool, durable: bool) -> None:
+def _send_drain(machine: Machine, name: str, drained: bool) -> None:
+    """Give a running node one drain or undrain command, for a system or for the whole node."""
+    # Until the reply, the state after a restart is unknown.
+    machine.drain_acknowledged.pop(name, None)
+    machine.drain_commanded_at[name] = machine.world.now
+    failback = machine.running_node.parts.reconciler.failback
+    if drained:
+        # The drain may spread to systems that the node does not have at present.
+        for absent_system in machine.drain_acknowledged.keys() - machine.config.me.systems:
+            del machine.drain_acknowledged[absent_system]
+        answer = failback.drain(None if machine.drained_node else (name,))
+    else:
+        answer = failback.undrain((name,) if any(machine.drained.values()) else None)
+    answer.addCallback(lambda durable: _acknowledge(machine, name, drained, durable))
+
+
+def _acknowledge(machine: Machine, name: str, drained: bool, durable: bool) -> None:
     if durable and machine.drained[name] is drained:
         machine.drain_acknowledged[name] = drained
 
@@ -112,16 +120,23 @@ def _pause(machine: Machine, name: str) -> None:
     from flip.reconciler.pauses import LONGEST  # late, because flip --help imports the faults
 
     paused = machine.check_faults.paused
-    names = [one for one in paused if paused[one] == name]
-    if (name in machine.pausing) == bool(names) or not (names or name in machine.config.me.systems):
+    # The system may have been renamed since the pause began.
+    current_names = [current for current, original in paused.items() if original == name]
+    is_paused = bool(current_names)
+    wants_pause = name in machine.pausing
+    if wants_pause == is_paused:
+        return
+    if wants_pause and name not in machine.config.me.systems:
         return
     if not machine.running or machine.leaving:
         machine.world.schedule(RETRY_INTERVAL, lambda: _pause(machine, name))
         return
     pauses = machine.running_node.parts.reconciler.pauses
-    if names:
-        machine.check_faults.paused = {one: old for one, old in paused.items() if old != name}
-        pauses.end(names)
+    if is_paused:
+        machine.check_faults.paused = {
+            current: original for current, original in paused.items() if original != name
+        }
+        pauses.end(current_names)
     else:
         paused[name] = name
         pauses.begin((name,), LONGEST)

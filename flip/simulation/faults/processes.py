@@ -122,7 +122,7 @@ class RestartEmpty(Restart):
             machine.kill()
         machine.lose_disk()
         machine.start()
-        # Neither a record nor the file names these any more, so the operator has to release them.
+        # The node cannot know of unconfigured resources now, so the operator releases them.
         systems = machine.config.systems
         for system, datum in sorted(machine.served):
             if system not in systems or datum not in systems[system].data:

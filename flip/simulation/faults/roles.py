@@ -27,7 +27,10 @@ class _RoleChange(SingleEvent, Scoped):
 
     def inject(self, machine: Machine, name: str) -> None:
         primaries = machine.world.primaries.of(machine.config, name)
-        (primaries.add if self.promotes else primaries.discard)(machine.id)
+        if self.promotes:
+            primaries.add(machine.id)
+        else:
+            primaries.discard(machine.id)
 
 
 @dataclass(frozen=True)

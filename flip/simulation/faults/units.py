@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class _UnitFault(Scoped):
+    """Base class for faults of one unit, or of all units, on each named node."""
+
     form: ClassVar[str] = "NODE[,NODE][/UNIT]@TIME[-TIME]"
     part: ClassVar[str] = "unit"
     lacking: ClassVar[str] = "has no system with `units`"
@@ -123,8 +125,8 @@ class SlowStart(_UnitFault):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        what, span = notation.timed(text)
-        target, colon, value = what.rpartition(":")
+        subject, span = notation.timed(text)
+        target, colon, value = subject.rpartition(":")
         if not colon:
             raise BadFault("the duration is missing: add : and a number of seconds")
         if (seconds := notation.seconds(value)) <= 0:
@@ -134,7 +136,8 @@ class SlowStart(_UnitFault):
 
     @property
     def rest(self) -> str:
-        return f"{super().rest.rpartition('@')[0]}:{notation.number(self.seconds)}s@{self.span}"
+        target, _, _ = super().rest.rpartition("@")
+        return f"{target}:{notation.number(self.seconds)}s@{self.span}"
 
     def inject(self, machine: Machine, name: str) -> None:
         machine.services.slow[self.verb, name] = self.seconds

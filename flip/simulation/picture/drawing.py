@@ -1,4 +1,8 @@
-"""The layout of the whole picture, from the title to the legend."""
+"""The layout of the whole picture, from the title to the legend.
+
+From top to bottom: the title, the labels of the faults, one lane per node, one row per data point,
+the time axis and the legend. Positions are in pixels, and y grows downwards.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +20,17 @@ from flip.simulation.report.answers import Answers
 from flip.simulation.report.recording import Recording
 
 WIDTH = 1200.0
-RIGHT = 28.0
-NARROWEST, WIDEST = 104.0, 190.0  # width limits of the name column
+RIGHT = 28.0  # right margin
+NARROWEST = 104.0  # minimum width of the name column
+WIDEST = 190.0  # maximum width of the name column
 LABEL = 11.0  # font size of a fault label
 MARK = 18.0  # height of a row of fault labels
 MOST_MARKS = 8  # maximum rows of labels; faults that do not fit are unlabelled
 
 
 SIZE = 10.5  # font size of the legend
-SWATCH = 16.0
-LINE = 18.0
+SWATCH = 16.0  # width of a colour sample in the legend
+LINE = 18.0  # height of a line of the legend
 
 
 def draw(recording: Recording, answers: Answers) -> str:
@@ -36,20 +41,23 @@ def draw(recording: Recording, answers: Answers) -> str:
     canvas.rect(0, 0, "100%", "100%", fill="#ffffff")
     names = [*recording.process_states, *map(scene.name, scene.points)]
     longest = max((width_of(name, 12, bold=True) for name in names), default=0.0)
-    plot = Plot(canvas, scene.end, min(max(longest + 20, NARROWEST), WIDEST), WIDTH - RIGHT)
-    marks = _draw_title(plot, scene)
+    name_column = min(max(longest + 20, NARROWEST), WIDEST)
+    plot = Plot(canvas, scene.end, name_column, WIDTH - RIGHT)
+    labels_top = _draw_title(plot, scene)
     rows = _rows(plot, scene.faults)
-    top = marks + MARK * min(max(rows.values(), default=-1) + 1, MOST_MARKS) + 8
-    lanes = draw_lanes(plot, scene, top)
-    bottom = draw_points(plot, scene, lanes + 6)
+    row_count = max(rows.values(), default=-1) + 1
+    top = labels_top + MARK * min(row_count, MOST_MARKS) + 8
+    lanes_bottom = draw_lanes(plot, scene, top)
+    bottom = draw_points(plot, scene, lanes_bottom + 6)
     plot.grid(top, bottom)
-    _draw_faults(plot, rows, marks, bottom)
+    _draw_faults(plot, rows, labels_top, bottom)
     y = plot.axis(bottom + 2)
     y = draw_legend(canvas, y + 10, plot.left, plot.right)
     return canvas.write(y + 8)
 
 
 def _draw_title(plot: Plot, scene: Scene) -> float:
+    """Draw the title and the summary, and return the y position below them."""
     config = scene.recording.config
     answers = scene.answers
     faults = ", ".join(mark.text for mark in scene.recording.faults if mark.began)
@@ -79,28 +87,31 @@ def summary(answers: Answers) -> str:
     ]
     if answers.ownerless:
         parts.append(f"{quantity(len(answers.ownerless), 'data point')} ownerless at the end")
-    both = [span.length for point in answers.data for span in (*point.together, *point.apart)]
-    if max(both, default=0) >= BRIEF:
-        parts.append(f"longest with two owners: {max(both):.2f} s")
-    seen = [found.down_everywhere for found in answers.failures]
-    in_time = [seconds for seconds in seen if seconds is not None]
-    if seen:
-        text = f"{portion(len(in_time), len(seen), 'failure')} detected by all"
-        parts.append(f"{text}, within {max(in_time):.2f} s" if in_time else text)
+    overlaps = [span.length for point in answers.data for span in (*point.together, *point.apart)]
+    if max(overlaps, default=0) >= BRIEF:
+        parts.append(f"longest with two owners: {max(overlaps):.2f} s")
+    detection_times = [failure.down_everywhere for failure in answers.failures]
+    detected = [seconds for seconds in detection_times if seconds is not None]
+    if detection_times:
+        text = f"{portion(len(detected), len(detection_times), 'failure')} detected by all"
+        parts.append(f"{text}, within {max(detected):.2f} s" if detected else text)
     parts.append(f"{quantity(answers.moves, 'move')}, {answers.unnecessary} unnecessary")
     return "; ".join(parts)
 
 
 def _rows(plot: Plot, faults: Sequence[FaultSpan]) -> dict[FaultSpan, int]:
     """Assign each fault's label to a row so that no labels overlap."""
-    ends: list[float] = []
+    ends: list[float] = []  # the x position up to which each row is taken
     rows = {}
     for fault in faults:
         x, width = plot.across(fault.interval)
         begin = _label_at(plot, fault)
         end = max(x + width, begin + width_of(fault.what, LABEL, bold=True)) + 14
         row = next((number for number, taken in enumerate(ends) if taken <= x), len(ends))
-        ends[row : row + 1] = [end]
+        if row == len(ends):
+            ends.append(end)
+        else:
+            ends[row] = end
         rows[fault] = row
     return rows
 
@@ -116,12 +127,14 @@ def _draw_faults(plot: Plot, rows: dict[FaultSpan, int], top: float, bottom: flo
     for fault, row in rows.items():
         x, width = plot.across(fault.interval)
         hover = f"{fault.what}: {fault.interval.begin:g} s"
+        edges = [x]
         if not fault.is_moment:
+            edges.append(x + width)
             hover += f" to {fault.interval.end:g} s"
             canvas.rect(x, top + 4, width, bottom - top - 4, fill="#000000", fill_opacity=0.045)
-        for at in (x,) if fault.is_moment else (x, x + width):
+        for edge in edges:
             canvas.line(
-                at, top + 4, at, bottom, stroke=palette.INK, stroke_opacity=0.55,
+                edge, top + 4, edge, bottom, stroke=palette.INK, stroke_opacity=0.55,
                 stroke_dasharray="4 3",
             )  # fmt: skip
         if row >= MOST_MARKS:

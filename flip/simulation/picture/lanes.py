@@ -1,4 +1,9 @@
-"""The node lanes, showing each node's state, its peers' view of it, and what it holds."""
+"""The node lanes, showing each node's state, its peers' view of it, and what it holds.
+
+A lane is a horizontal strip on the time axis. Its background shows the state of the node's process,
+its bars show the data points that the machine serves, and a thin strip at its bottom shows the
+opinion of the node's peers.
+"""
 
 from __future__ import annotations
 
@@ -58,18 +63,23 @@ def draw_lanes(plot: Plot, scene: Scene, y: float) -> float:
 
 def _bar_height(lanes: int) -> float:
     """Return the height of one data point's bar for this number of lanes."""
-    return 13.0 if lanes <= 6 else 9.0 if lanes <= 16 else 6.0
+    if lanes <= 6:
+        return 13.0
+    if lanes <= 16:
+        return 9.0
+    return 6.0
 
 
 def _draw_lane(plot: Plot, scene: Scene, lane: Lane, y: float, height: float) -> float:
+    """Draw a lane with bars of at most `height`, and return the y position below it."""
     crowded = len(lane.rows) > MOST_ROWS
     if crowded:
-        inside = 4.5 * height
+        bars_height = 4.5 * height
     else:
         per_row = height if len(lane.rows) <= MOST_NAMED else max(height / 2, 4.0)
-        inside = max(len(lane.rows), 1) * (per_row + 1)
-    bottom = y + inside + 3 + OPINION
-    plot.name(y + inside / 2 + 5, lane.id, bold=True)
+        bars_height = max(len(lane.rows), 1) * (per_row + 1)
+    bottom = y + bars_height + 3 + OPINION
+    plot.name(y + bars_height / 2 + 5, lane.id, bold=True)
     for interval, state in lane.states:
         x, width = plot.across(interval)
         hover = f"{lane.id}: {WORDS.get(state, state)}, {_times(interval)}"
@@ -78,13 +88,13 @@ def _draw_lane(plot: Plot, scene: Scene, lane: Lane, y: float, height: float) ->
         )
     if crowded:
         served = [bar.interval for row in lane.rows for bar in row]
-        draw_area(plot, served, y + 1, inside, fill=MANY)
+        draw_area(plot, served, y + 1, bars_height, fill=MANY)
     else:
         for number, row in enumerate(lane.rows):
             for bar in row:
                 _draw_bar(plot, scene, lane, bar, y + 1 + number * (per_row + 1), per_row)
-    if inside >= 12:
-        _draw_state_labels(plot, lane, y, inside)
+    if bars_height >= 12:
+        _draw_state_labels(plot, lane, y, bars_height)
     _draw_opinions(plot, lane, bottom - OPINION)
     return bottom
 
@@ -112,7 +122,7 @@ def _without_process(lane: Lane) -> list[Interval]:
     return [interval for interval, state in lane.states if state == "stopped"]
 
 
-def _draw_state_labels(plot: Plot, lane: Lane, y: float, inside: float) -> None:
+def _draw_state_labels(plot: Plot, lane: Lane, y: float, bars_height: float) -> None:
     """Label each state where the label fits, preferably in a row without a bar."""
     for interval, state in lane.states:
         word = WORDS.get(state, "")
@@ -123,9 +133,11 @@ def _draw_state_labels(plot: Plot, lane: Lane, y: float, inside: float) -> None:
                 for number, row in enumerate(lane.rows)
                 if not common([interval], [bar.interval for bar in row])
             ]
-            middle = inside / 2
-            if 0 < len(free) < len(lane.rows) <= MOST_NAMED:
-                middle = (free[len(free) // 2] + 0.5) * inside / len(lane.rows)
+            middle = bars_height / 2
+            partly_free = 0 < len(free) < len(lane.rows)
+            if partly_free and len(lane.rows) <= MOST_NAMED:
+                middle_row = free[len(free) // 2]
+                middle = (middle_row + 0.5) * bars_height / len(lane.rows)
             plot.canvas.text(
                 x + width / 2, y + middle + 4, word, 10, text_anchor="middle", fill=INK,
                 font_weight="bold", paint_order="stroke", stroke="#ffffff", stroke_width=3,
@@ -147,8 +159,8 @@ def _draw_band(plot: Plot, lanes: Sequence[Lane], y: float) -> float:
     held = sum(len(row) for lane in lanes for row in lane.rows)
     plot.name(y + 14, quantity(len(lanes), "other"))
     plot.canvas.rect(plot.left, y, plot.right - plot.left, 20, fill=CALM, stroke="#d0d0d0")
-    never = sum(total(_without_process(lane)) >= plot.end for lane in lanes)
-    running = f"{quantity(len(lanes) - never, 'node')} running throughout"
+    never_started = sum(total(_without_process(lane)) >= plot.end for lane in lanes)
+    running = f"{quantity(len(lanes) - never_started, 'node')} running throughout"
     text = f"{running} with no changes, holding {quantity(held, 'data point')}"
     plot.canvas.text(plot.left + 8, y + 14, text, 10.5, fill=FAINT)
     return y + 20

@@ -18,8 +18,8 @@ MANY = "#9fb3c8"  # data points that are drawn as a count
 
 _COLOURS = ("#0072b2", "#009e73", "#cc79a7", "#56b4e9", "#b59a00", "#5d4a9c")
 _LIGHTER = 0.28  # share of white added on each repetition
-_ROUNDS = 3
-_PALE = 0.62
+_ROUNDS = 3  # shades of each colour
+_PALE = 0.62  # share of white in a pale colour
 
 
 def colour(number: int) -> str:
@@ -41,7 +41,8 @@ def _towards_white(fill: str, share: float) -> str:
 def on(fill: str) -> str:
     """Return a text colour that is readable on the background `fill`."""
     red, green, blue = (int(fill[at : at + 2], 16) for at in (1, 3, 5))
-    return INK if 0.299 * red + 0.587 * green + 0.114 * blue > 150 else "#ffffff"
+    brightness = 0.299 * red + 0.587 * green + 0.114 * blue
+    return INK if brightness > 150 else "#ffffff"
 
 
 def textures(canvas: Canvas) -> None:

@@ -12,7 +12,7 @@ from flip.simulation.report.series import Interval
 
 NAME = 12.0  # font size of a lane's name
 TICKS = 9  # maximum number of intervals on the axis
-STEPS = (1.0, 2.0, 5.0)
+STEPS = (1.0, 2.0, 5.0)  # ticks are one of these times a power of ten apart
 
 
 LEAST = 3.0  # minimum height of a nonzero count, in pixels
@@ -69,11 +69,11 @@ class Plot:
     def axis(self, y: float) -> float:
         """Draw the time axis at `y`, and return the y position below it."""
         self.canvas.line(self.left, y, self.right, y, stroke=INK)
-        *others, last = self.ticks()
-        for seconds in (*others, last):
+        ticks = list(self.ticks())
+        for seconds in ticks:
             x = self.x(seconds)
             self.canvas.line(x, y, x, y + 4, stroke=INK)
-            unit = " s" if seconds == last else ""
+            unit = " s" if seconds == ticks[-1] else ""
             self.canvas.text(x, y + 16, f"{seconds:g}{unit}", 11, text_anchor="middle", fill=INK)
         return y + 20
 
@@ -85,7 +85,7 @@ def draw_area(
     height: float,
     **attributes: float | str,
 ) -> None:
-    """Draw the counts, scaled so that the maximum fills `height`, with labels where they fit."""
+    """Chart how many `intervals` cover each moment, scaled so that the peak fills `height`."""
     steps = list(_counts(intervals, plot.end))
     most = max((count for _, count in steps), default=0)
     bottom = y + height
@@ -104,6 +104,7 @@ def draw_area(
 
 
 def _counts(intervals: Iterable[Interval], end: float) -> Iterator[tuple[Interval, int]]:
+    """Split the time up to `end` into pieces, each with the number of intervals that cover it."""
     edges: dict[float, int] = {0.0: 0, end: 0}
     for interval in intervals:
         edges[interval.begin] = edges.get(interval.begin, 0) + 1

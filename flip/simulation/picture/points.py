@@ -1,8 +1,14 @@
-"""The data point rows, showing each owner and highlighting gaps and overlaps."""
+"""The data point rows, showing each owner and highlighting gaps and overlaps.
+
+Each row is a strip on the time axis, with a bar for each owner. A gap is an interval without a live
+owner; an overlap is one in which several machines serve the data point. If there are too many rows,
+only the number of affected data points is drawn.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from flip.config.declarations import ONE_OWNER
 from flip.plurals import quantity
@@ -13,11 +19,19 @@ from flip.simulation.picture.svg import width_of
 from flip.simulation.report.answers import Ownership
 from flip.simulation.report.series import Interval, without
 
-ROW = 19.0
+ROW = 19.0  # height of a row, in pixels
 BAR = 13.0  # height of an owner's bar; the leftover strip is drawn below it
 MOST_ROWS = 24  # above this many affected data points, only their counts are drawn
 BRIEF = 0.05  # seconds below which an overlap is not drawn
 COUNTED = 34.0  # height of an area chart of counts
+
+
+class _Overlap(NamedTuple):
+    """An interval with two owners, and the fill pattern and label of its kind."""
+
+    interval: Interval
+    texture: str
+    label: str
 
 
 def draw_points(plot: Plot, scene: Scene, y: float) -> float:
@@ -52,51 +66,81 @@ def _is_affected(point: Ownership) -> bool:
     return bool(
         not (point.live_at_end or point.removed)
         or any(gap.length >= NOTABLE for gap in point.gaps + point.unanswered)
-        or any(both.length >= BRIEF for both, _, _ in _doubles(point))
+        or any(overlap.interval.length >= BRIEF for overlap in _overlaps(point))
     )
 
 
 def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
-    canvas = plot.canvas
     name = scene.name((point.system, point.datum))
-    fill = colour(scene.points[point.system, point.datum])
     plot.name(y + 12, name)
-    canvas.rect(plot.left, y + 2, plot.right - plot.left, BAR, fill="#ffffff", stroke="#dddddd")
-    doubles = [double for double in _doubles(point) if double[0].length >= BRIEF]
-    against = [both for both, texture, _ in doubles if texture != "leftover"]
+    plot.canvas.rect(
+        plot.left, y + 2, plot.right - plot.left, BAR, fill="#ffffff", stroke="#dddddd"
+    )
+    overlaps = [overlap for overlap in _overlaps(point) if overlap.interval.length >= BRIEF]
     spans = scene.live_spans(point)
+    _draw_owners(plot, scene, point, spans, overlaps, y)
+    _draw_gaps(plot, name, point, y)
+    for gap in _gaps(point, plot.end):
+        if gap.length >= NOTABLE:
+            _label_gap(plot, gap, spans, y)
+    for overlap in overlaps:
+        _draw_overlap(plot, name, overlap, y)
+
+
+def _draw_owners(
+    plot: Plot,
+    scene: Scene,
+    point: Ownership,
+    spans: Sequence[tuple[Interval, str]],
+    overlaps: Sequence[_Overlap],
+    y: float,
+) -> None:
+    """Draw a bar for each (interval, owner) in `spans`, labelled where no overlap covers it."""
+    key = (point.system, point.datum)
+    name = scene.name(key)
+    fill = colour(scene.points[key])
+    covered = [overlap.interval for overlap in overlaps if overlap.texture != "leftover"]
     original = scene.original_owners(spans)
-    is_shared = scene.recording.points[point.system, point.datum].type not in ONE_OWNER
+    is_shared = scene.recording.points[key].type not in ONE_OWNER
     for interval, id in spans:
         x, width = plot.across(interval)
         hover = f"{id} owns {name}, {interval.begin:.2f} s to {interval.end:.2f} s"
         shade = pale(fill) if id in original else fill
-        canvas.rect(x, y + 2, width, BAR, hover, fill=shade)
+        plot.canvas.rect(x, y + 2, width, BAR, hover, fill=shade)
         if not is_shared:
-            _label_first(plot, without(interval, against), id, y, on(shade))
+            _label_first(plot, without(interval, covered), id, y, on(shade))
     if is_shared and spans:
         text = f"on {quantity(len(original), 'node')}"
-        _label_first(plot, [Interval(min(spans)[0].begin, plot.end)], text, y, INK)
-    _draw_gaps(plot, name, point, y)
-    for gap in _gaps(point, plot.end):
-        before = [owned for owned in spans if owned[0].end <= gap.begin + BRIEF]
-        for text in (f"no owner {_seconds(gap)}", _seconds(gap)) if gap.length >= NOTABLE else ():
-            if _label(plot, gap, text, y, "#ffffff", PROBLEM) or (
-                before and _label_before(plot, gap, text, y, *max(before))
-            ):
-                break
-    for interval, texture, text in doubles:
-        x, width = plot.across(interval, 3)
-        hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
-        is_part = texture == "leftover"  # drawn below the owner's bar instead of covering it
-        top, height = (y + BAR + 2, 4.0) if is_part else (y + 2, BAR)
-        canvas.rect(
-            x, top, width, height, hover, fill=f"url(#{texture})", stroke=INK, stroke_width=0.7
-        )
-        if not is_part:
-            for label in (f"{text}, {_seconds(interval)}", text, "two"):
-                if _label(plot, interval, label, y, INK, "#ffffff"):
-                    break
+        first_interval, _ = min(spans)
+        _label_first(plot, [Interval(first_interval.begin, plot.end)], text, y, INK)
+
+
+def _label_gap(plot: Plot, gap: Interval, spans: Sequence[tuple[Interval, str]], y: float) -> None:
+    """Draw the longest label that fits in a gap, or on the preceding owner's bar."""
+    earlier = [(owned, owner) for owned, owner in spans if owned.end <= gap.begin + BRIEF]
+    for text in (f"no owner {_seconds(gap)}", _seconds(gap)):
+        if _label(plot, gap, text, y, "#ffffff", PROBLEM):
+            return
+        if earlier and _label_before(plot, gap, text, y, *max(earlier)):
+            return
+
+
+def _draw_overlap(plot: Plot, name: str, overlap: _Overlap, y: float) -> None:
+    """Draw an overlap over the owner's bar, or a leftover as a thin strip below it."""
+    interval, texture, text = overlap
+    x, width = plot.across(interval, 3)
+    hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
+    is_leftover = texture == "leftover"
+    top = y + BAR + 2 if is_leftover else y + 2
+    height = 4.0 if is_leftover else BAR
+    plot.canvas.rect(
+        x, top, width, height, hover, fill=f"url(#{texture})", stroke=INK, stroke_width=0.7
+    )
+    if is_leftover:
+        return
+    for label in (f"{text}, {_seconds(interval)}", text, "two"):
+        if _label(plot, interval, label, y, INK, "#ffffff"):
+            return
 
 
 def _draw_gaps(plot: Plot, name: str, point: Ownership, y: float) -> None:
@@ -114,19 +158,19 @@ def _draw_gaps(plot: Plot, name: str, point: Ownership, y: float) -> None:
                 plot.canvas.rect(x, y + 1, width, BAR + 2, hover, fill=fill)
 
 
-def _doubles(point: Ownership) -> Iterator[tuple[Interval, str, str]]:
-    """Yield each interval with two owners, with its texture and label."""
+def _overlaps(point: Ownership) -> Iterator[_Overlap]:
     for intervals, texture, text in (
         (point.leftover, "leftover", "leftover"),
         (point.apart, "apart", "split brain"),
         (point.together, "double", "two owners"),
     ):
-        yield from ((interval, texture, text) for interval in intervals)
+        yield from (_Overlap(interval, texture, text) for interval in intervals)
 
 
 def _seconds(interval: Interval) -> str:
     """Format an interval's length compactly for a label."""
-    return f"{interval.length:.{1 if interval.length < 10 else 0}f} s"
+    decimals = 1 if interval.length < 10 else 0
+    return f"{interval.length:.{decimals}f} s"
 
 
 def _label(plot: Plot, interval: Interval, text: str, y: float, fill: str, halo: str) -> bool:
@@ -168,14 +212,18 @@ def _label_first(plot: Plot, pieces: Sequence[Interval], text: str, y: float, fi
 
 def _draw_counts(plot: Plot, data: Sequence[Ownership], y: float) -> float:
     """Draw the numbers of data points with a gap or an overlap as area charts."""
-    for text, fill, found in (
+    for text, fill, intervals in (
         ("no answer", PROBLEM, [gap for point in data for gap in _unanswered(point, plot.end)]),
-        ("no live owner", "url(#answered)", [gap for one in data for gap in _gaps(one, plot.end)]),
-        ("two owners", "url(#double)", [both for point in data for both in point.together]),
-        ("split brain", "url(#apart)", [both for point in data for both in point.apart]),
-        ("leftover", "url(#leftover)", [both for point in data for both in point.leftover]),
+        (
+            "no live owner",
+            "url(#answered)",
+            [gap for point in data for gap in _gaps(point, plot.end)],
+        ),
+        ("two owners", "url(#double)", [span for point in data for span in point.together]),
+        ("split brain", "url(#apart)", [span for point in data for span in point.apart]),
+        ("leftover", "url(#leftover)", [span for point in data for span in point.leftover]),
     ):
-        notable = [interval for interval in found if interval.length >= BRIEF]
+        notable = [interval for interval in intervals if interval.length >= BRIEF]
         if not notable:
             continue
         plot.name(y + COUNTED / 2 + 4, text)

@@ -1,4 +1,9 @@
-"""The picture's data model: the states of each node and data point over time."""
+"""The picture's data model: the states of each node and data point over time.
+
+A `Scene` arranges a `Recording` for the drawing modules. A node is sound while it runs, is not
+leaving and reaches a quorum. A live owner is a sound node on which a data point is certainly
+active.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +21,7 @@ from flip.simulation.report.recording import ProcessState, Recording
 from flip.simulation.report.series import Interval, Series, common
 
 NOTABLE = 0.15  # seconds without a live owner from which a gap is more than a handover
+_STARTUP = 5  # seconds within which an acquisition is part of the start
 
 
 class Bar(NamedTuple):
@@ -53,15 +59,15 @@ class Lane:
     @property
     def is_eventful(self) -> bool:
         """True if the lane shows any change after startup."""
-        began = [state for _, state in self.states]
-        if began[:1] == ["stopped"]:  # the time before the first start
-            began = began[1:]
-        changes = sum(
-            bar.interval.begin > 5 or bar.interval.end < self.states[-1][0].end
+        states = [state for _, state in self.states]
+        if states[:1] == ["stopped"]:  # the time before the first start
+            states = states[1:]
+        ownership_changes = any(
+            bar.interval.begin > _STARTUP or bar.interval.end < self.states[-1][0].end
             for row in self.rows
             for bar in row
         )
-        return len(began) > 1 or len(self.opinions) > 1 or changes > 0
+        return len(states) > 1 or len(self.opinions) > 1 or ownership_changes
 
 
 class Scene:
@@ -104,8 +110,8 @@ class Scene:
         point = ownership.system, ownership.datum
         return [
             (interval, id)
-            for (id, other), series in self.recording.live.items()
-            if other == point
+            for (id, live_point), series in self.recording.live.items()
+            if live_point == point
             for interval in common(series.when(True, self.end), self._sound[id])
         ]
 
@@ -120,20 +126,16 @@ class Scene:
         process = self.recording.process_states[id]
         sound = self.recording.sound
         # No node counts as isolated until a quorum has first formed.
-        began = next((at for at, ids in sound.changes if ids), self.end)
+        first_quorum_at = next((at for at, ids in sound.changes if ids), self.end)
         for at in sorted({at for at, _ in process.changes} | {at for at, _ in sound.changes}):
-            is_cut = at >= began and id not in sound.at(at)
-            combined.set(
-                at,
-                "cut"
-                if is_cut and process.at(at) is ProcessState.RUNNING
-                else process.at(at).value,
-            )
+            is_cut = at >= first_quorum_at and id not in sound.at(at)
+            state = process.at(at)
+            combined.set(at, "cut" if is_cut and state is ProcessState.RUNNING else state.value)
         return combined.spans(self.end)
 
     def _bars(self, id: str) -> Iterator[Bar]:
-        for (other, point), series in self.recording.served.items():
-            if other == id:
+        for (server, point), series in self.recording.served.items():
+            if server == id:
                 yield from (Bar(interval, point) for interval in series.when(True, self.end))
 
     def _faults(self) -> Iterator[FaultSpan]:
@@ -161,20 +163,18 @@ def _rows(bars: list[Bar]) -> list[list[Bar]]:
     first_row: dict[Point, int] = {}
     for bar in bars:
         wanted = first_row.get(bar.point)
-        free = (
+        free = [
             number
             for number, row in enumerate(rows)
             if all(other.interval.end <= bar.interval.begin for other in row)
-        )
-        candidates = [*free]
-        if wanted in candidates:
+        ]
+        if wanted is not None and wanted in free:
             number = wanted
-        elif candidates:
-            number = candidates[0]
+        elif free:
+            number = free[0]
         else:
             number = len(rows)
             rows.append([])
-        assert number is not None
         rows[number].append(bar)
         first_row.setdefault(bar.point, number)
     return rows

@@ -130,8 +130,8 @@ class Answers:
 
     def as_json(self) -> dict[str, Any]:
         """Return all results as JSON data; an interval is a pair of its start and end."""
-        found: dict[str, Any] = _rounded(asdict(self))
-        return found | {"moves": self.moves, "unnecessary": self.unnecessary}
+        fields: dict[str, Any] = _rounded(asdict(self))
+        return fields | {"moves": self.moves, "unnecessary": self.unnecessary}
 
 
 def _rounded(value: Any) -> Any:
@@ -139,7 +139,7 @@ def _rounded(value: Any) -> Any:
     if isinstance(value, float):
         return round(value, 6)
     if isinstance(value, dict):
-        return {key: _rounded(found) for key, found in value.items()}
+        return {key: _rounded(member) for key, member in value.items()}
     if isinstance(value, list | tuple):
-        return [_rounded(found) for found in value]
+        return [_rounded(element) for element in value]
     return value

@@ -1,4 +1,9 @@
-"""Failure detection times and false positives, computed from a recording."""
+"""Failure detection times and false positives, computed from a recording.
+
+A node is sound while it runs, is not leaving and reaches a quorum. A failure begins when a node
+stops being sound while others still are, and it is detected when those see the node as down. It is
+a false positive if a sound node suspects another sound node, or sees it as down.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +18,7 @@ from flip.simulation.report.answers import NodeFailure
 from flip.simulation.report.recording import ProcessState, Recording, View
 from flip.simulation.report.series import Series
 
+# The name of a failure, by the state of the process that has stopped being sound.
 HOW = {
     ProcessState.STOPPED: "killed",
     ProcessState.LEAVING: "left",
@@ -60,12 +66,13 @@ class _Replay:
         self._recording = recording
         self._sound: frozenset[str] = frozenset()
         self._seen: defaultdict[str, dict[str, State]] = defaultdict(dict)  # by member, by node
-        self._open: dict[str, NodeFailure] = {}
-        self._returning: dict[str, NodeFailure] = {}
+        self._ongoing: dict[str, NodeFailure] = {}  # the nodes that are not yet sound again
+        self._returning: dict[str, NodeFailure] = {}  # sound, but not yet seen alive by all
 
     def run(self) -> None:
         """Replay process exits, changes of the sound nodes and view changes in time order."""
         recording = self._recording
+        # Entries are (time, rank among simultaneous entries, ID of an exited node, change).
         ends = (
             (at, 0, id, None)
             for id, series in recording.process_states.items()
@@ -74,15 +81,14 @@ class _Replay:
         )
         sound_changes = ((at, 1, "", sound) for at, sound in recording.sound.changes)
         views = ((view.at, 2, "", view) for view in recording.views)
-        for at, _, id, what in merge(
-            sorted(ends), sound_changes, views, key=lambda entry: entry[:2]
-        ):
-            if isinstance(what, View):
-                self._see(what)
-            elif what is None:
+        entries = merge(sorted(ends), sound_changes, views, key=lambda entry: entry[:2])
+        for at, _, id, change in entries:
+            if isinstance(change, View):
+                self._see(change)
+            elif change is None:
                 self._forget(id)
             else:
-                self._set_sound(at, what)
+                self._set_sound(at, change)
 
     def _forget(self, id: str) -> None:
         """Discard the view of a process that has exited."""
@@ -98,21 +104,23 @@ class _Replay:
                 restarted = (at, id) in self._recording.restarts
                 how = "restarted" if restarted else HOW[self._recording.process_states[id].at(at)]
                 failure = NodeFailure(id, at, how)
-                self._open[id] = failure
+                self._ongoing[id] = failure
                 self.failures.append(failure)
         for id in sorted(sound - before):
-            failed = self._open.pop(id, None)
+            failed = self._ongoing.pop(id, None)
             if failed is not None:
                 failed.lasted = at - failed.at
                 self._returning[id] = failed
-        for id in sorted(self._seen.keys() | self._open.keys() | self._returning.keys()):
+        for id in sorted(self._seen.keys() | self._ongoing.keys() | self._returning.keys()):
             self._update(at, id)
 
     def _see(self, view: View) -> None:
         self._seen[view.member][view.by] = view.after
         if view.by in self._sound and view.member in self._sound and view.by != view.member:
-            self.false_downs += view.after is State.DOWN
-            self.false_suspicions += view.after is State.PROBABLY_DOWN
+            if view.after is State.DOWN:
+                self.false_downs += 1
+            elif view.after is State.PROBABLY_DOWN:
+                self.false_suspicions += 1
         self._update(view.at, view.member)
 
     def _update(self, at: float, id: str) -> None:
@@ -120,20 +128,25 @@ class _Replay:
         seen = self._seen[id]
         states = [seen.get(by, State.ALIVE) for by in self._sound if by != id]
         self.opinions[id].set(at, _opinion(states))
-        failure = self._open.get(id)
+        failure = self._ongoing.get(id)
         if failure is not None and states:
-            after = at - failure.at
-            if failure.suspected is None and any(state is not State.ALIVE for state in states):
-                failure.suspected = after
-            if failure.down is None and any(not state.present for state in states):
-                failure.down = after
-            if failure.down_everywhere is None and not any(state.present for state in states):
-                failure.down_everywhere = after
+            _note_detection(failure, at, states)
         returned = self._returning.get(id)
         if returned is not None and all(state is State.ALIVE for state in states):
             assert returned.lasted is not None
             returned.back = at - returned.at - returned.lasted
             del self._returning[id]
+
+
+def _note_detection(failure: NodeFailure, at: float, states: Sequence[State]) -> None:
+    """Record each stage of detection that the peers' `states` reach for the first time."""
+    elapsed = at - failure.at
+    if failure.suspected is None and any(state is not State.ALIVE for state in states):
+        failure.suspected = elapsed
+    if failure.down is None and any(not state.present for state in states):
+        failure.down = elapsed
+    if failure.down_everywhere is None and not any(state.present for state in states):
+        failure.down_everywhere = elapsed
 
 
 def _opinion(states: Sequence[State]) -> Opinion:

@@ -1,8 +1,12 @@
-"""The ownership history of each data point: owners, gaps, overlaps and moves."""
+"""The ownership history of each data point: owners, gaps, overlaps and moves.
+
+A machine is a live owner while the data point is certainly active on it and its node is sound:
+running, not leaving, and in reach of a quorum. `answers.Ownership` defines the results.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
@@ -14,8 +18,8 @@ from flip.simulation.report.answers import Ownership
 from flip.simulation.report.recording import Recording, Sharing
 from flip.simulation.report.series import Interval, Series, common, union, without
 
-Planned = Mapping[Point, str]
-_Events = list[tuple[float, str, bool]]
+Planned = Mapping[Point, str]  # the expected owner of each data point
+_Events = list[tuple[float, str, bool]]  # time, machine, and whether it is live from then
 
 
 class Ownerships:
@@ -31,7 +35,7 @@ class Ownerships:
         self._served = _by_point(recording.served)
         self._live = _by_point(recording.live)
         self._answering = _by_point(recording.answering)
-        self._known: dict[tuple[str, frozenset[str], bytes], Planned] = {}
+        self._plan_cache: dict[tuple[str, frozenset[str], bytes], Planned] = {}
 
     def __iter__(self) -> Iterator[Ownership]:
         for name, datum in self._recording.points:
@@ -47,39 +51,38 @@ class Ownerships:
     def _ownership(self, name: str, datum: str) -> Ownership:
         point = (name, datum)
         end = self._end
-        answer = Ownership(name, datum)
+        ownership = Ownership(name, datum)
         configured = self._configured(point)
-        answer.added, answer.removed = configured[0].begin, configured[-1].end < end
-        answer.owners = [id for id, series in self._served[point].items() if series.now]
+        ownership.added = configured[0].begin
+        ownership.removed = configured[-1].end < end
+        ownership.owners = [id for id, series in self._served[point].items() if series.now]
         by_machine = self.live(point)
-        answer.live_owners = [
+        ownership.live_owners = [
             id for id, times in by_machine.items() if times and times[-1].end == end
         ]
         live = union(interval for times in by_machine.values() for interval in times)
         if live:
-            answer.placed = live[0].begin
-            since = Interval(answer.placed, end)
+            ownership.placed = live[0].begin
+            since = Interval(ownership.placed, end)
             gaps = without(since, live)
             unanswered = without(since, self._answered(point))
-            nowhere = without(
-                since,
-                (
-                    interval
-                    for series in self._served[point].values()
-                    for interval in series.when(True, end)
-                ),
+            served = (
+                interval
+                for series in self._served[point].values()
+                for interval in series.when(True, end)
             )
-            answer.gaps = common(gaps, configured)
-            answer.unanswered = common(unanswered, configured)
-            answer.nowhere = common(nowhere, configured)
+            nowhere = without(since, served)
+            ownership.gaps = common(gaps, configured)
+            ownership.unanswered = common(unanswered, configured)
+            ownership.nowhere = common(nowhere, configured)
         sharing = self._recording.sharing.get(point)
         if sharing is not None:
-            answer.together = sharing.when(Sharing.TOGETHER, end)
-            answer.apart = sharing.when(Sharing.APART, end)
-            answer.leftover = sharing.when(Sharing.LEFTOVER, end)
+            ownership.together = sharing.when(Sharing.TOGETHER, end)
+            ownership.apart = sharing.when(Sharing.APART, end)
+            ownership.leftover = sharing.when(Sharing.LEFTOVER, end)
         if TOPOLOGIES[self._recording.points[point].type].single_owner:
-            self._count_moves(point, answer)
-        return answer
+            self._count_moves(point, ownership)
+        return ownership
 
     def _configured(self, point: Point) -> list[Interval]:
         """Return the intervals in which a data point was configured."""
@@ -109,19 +112,20 @@ class Ownerships:
         """
         owner: str | None = None
         name = point[0]
-        events = iter([*self._changes(point)])
-        at, now = next(events, (self._end, None))
+        changes = deque(self._changes(point))
         for end, planned in self._plans(name):
-            first = owner
+            first_owner = owner
             moves = 0
-            while now is not None and at < end:
-                moves += owner is not None and owner != now
-                owner = now
-                at, now = next(events, (self._end, None))
+            while changes and changes[0][0] < end:
+                _, next_owner = changes.popleft()
+                if owner is not None and owner != next_owner:
+                    moves += 1
+                owner = next_owner
             answer.moves += moves
             expected = planned.get(point)
-            needed = expected is not None and first is not None and expected != first
-            answer.unnecessary += max(0, moves - needed)
+            must_move = expected is not None and first_owner is not None and expected != first_owner
+            necessary = 1 if must_move else 0
+            answer.unnecessary += max(0, moves - necessary)
 
     def _changes(self, point: Point) -> Iterator[tuple[float, str]]:
         """Yield the time and ID whenever a machine becomes a data point's latest live owner."""
@@ -152,23 +156,24 @@ class Ownerships:
         ]
 
     def _planned(self, name: str, able: frozenset[str], config: Config) -> Planned:
+        """Return a system's placement if only the servers in `able` are available."""
         if name not in config.systems:
             return {}
         key = name, able, config.digest
-        if key not in self._known:
+        if key not in self._plan_cache:
             unavailable = {name: [id for id in config.servers_of(name) if id not in able]}
-            self._known[key] = {
+            self._plan_cache[key] = {
                 (name, datum): id
                 for id, data in plan(config, unavailable)[name].items()
                 for datum in data
             }
-        return self._known[key]
+        return self._plan_cache[key]
 
 
 def _by_point(
     series: Mapping[tuple[str, Point], Series[bool]],
 ) -> defaultdict[Point, dict[str, Series[bool]]]:
-    found: defaultdict[Point, dict[str, Series[bool]]] = defaultdict(dict)
+    by_point: defaultdict[Point, dict[str, Series[bool]]] = defaultdict(dict)
     for (id, point), changes in series.items():
-        found[point][id] = changes
-    return found
+        by_point[point][id] = changes
+    return by_point

@@ -1,4 +1,9 @@
-"""The recording of all events in a simulated world."""
+"""The recording of all events in a simulated world.
+
+A `Recording` observes a `World` while it runs, and stores what happens as lists of events and as
+`Series`, which are values over time. The other report modules and the picture read only the
+recording.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +12,7 @@ from collections import Counter
 from collections.abc import Set
 from functools import partial
 from itertools import combinations
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
@@ -25,6 +30,10 @@ from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 from flip.wire.roles import ServiceRole, role_report
+
+_T = TypeVar("_T")
+
+_STALE = -1  # makes the end of the step compute the sound and able nodes again
 
 
 class ProcessState(enum.Enum):
@@ -163,6 +172,7 @@ class Recording(WorldObserver):
 
     :ivar configs: the newest configuration that is active on any machine.
     :ivar points: every data point that was ever configured, with the latest version of its system.
+    :ivar answers: each activation or rejection of a new configuration by a node.
     :ivar process_states: by machine, the state of its process.
     :ivar restarts: the time and machine of each exit that is part of a graceful restart.
     :ivar resets: the time and machine of each reset by a watchdog device.
@@ -216,15 +226,17 @@ class Recording(WorldObserver):
         self._owners: dict[Point, set[str]] = {}
         self._shared: set[Point] = set()  # data points with several owners
         self._touched: set[Point] = set()  # data points whose owners changed in this step
+        # The machines and data points whose `alive` succeeded, until `down` or an exit.
         self._confirmed_live: set[tuple[str, Point]] = set()
-        # like `_confirmed_live`, but survives process exit
+        # Like `_confirmed_live`, but an entry survives the exit of the process.
         self._activated: set[tuple[str, Point]] = set()
-        self._by_hooks: set[str] = set()
-        self._restarting: set[str] = set()
+        self._by_hooks: set[str] = set()  # the systems without the address provider
+        self._restarting: set[str] = set()  # the machines in a graceful restart
         self._advertised: Counter[tuple[str, str]] = Counter()  # penalties by machine and system
         self._roles: dict[tuple[str, str], ServiceRole] = {}  # by machine and system
         self._apply_config(world.base)
-        self._network_changes = -1
+        # `Network.changes` when `sound` and `able` were last computed, or `_STALE`.
+        self._evaluated_changes = _STALE
         self._confirmed: Counter[str] = Counter()  # by machine: nodes confirmed down by an operator
         world.observe(self)
 
@@ -238,11 +250,11 @@ class Recording(WorldObserver):
         for name, system in config.systems.items():
             self.able.setdefault(name, Series(frozenset()))
             self.points.update(((name, datum), system) for datum in system.data)
-            (self._by_hooks.discard if provided(system) else self._by_hooks.add)(name)
+            _set_membership(self._by_hooks, name, not provided(system))
 
     def reconfigured(self, machine: Machine) -> None:
         self._apply_config(self._world.base)
-        self._network_changes = -1
+        self._evaluated_changes = _STALE
         if machine.id in self.process_states:
             self.answers.append(Answer(self._world.now, machine.id, None))
         else:
@@ -260,46 +272,53 @@ class Recording(WorldObserver):
         world = self._world
         self.end = world.now
         by_address = {machine.address: id for id, machine in world.machines.items()}
-        for counts, found in (
-            (world.network.sent, self.sent),
-            (world.network.sent_bytes, self.sent_bytes),
-        ):
-            found.update({by_address[address]: count for address, count in counts.items()})
+        for address, count in world.network.sent.items():
+            self.sent[by_address[address]] += count
+        for address, count in world.network.sent_bytes.items():
+            self.sent_bytes[by_address[address]] += count
 
     def owners(self, point: Point, at: float) -> list[str]:
         """Return the machines that served a data point at time `at`."""
         return [
-            id for (id, other), series in self.served.items() if other == point and series.at(at)
+            id
+            for (id, served_point), series in self.served.items()
+            if served_point == point and series.at(at)
         ]
 
     def fault(self, text: str, began: bool) -> None:
         self.faults.append(FaultMark(self._world.now, text, began))
-        self._network_changes = -1
+        self._evaluated_changes = _STALE
 
     def process_changed(self, machine: Machine) -> None:
         now = self._world.now
-        self._network_changes = -1
-        if machine.node is not None and self.process_states[machine.id].now is ProcessState.STOPPED:
-            machine.node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
-        if machine.node is None and machine.id in self._restarting:
+        self._evaluated_changes = _STALE
+        node = machine.node
+        process_states = self.process_states[machine.id]
+        if node is not None:
+            just_started = process_states.now is ProcessState.STOPPED
+            if just_started:
+                node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
+            if machine.leaving and node.restart.deadline:
+                self._restarting.add(machine.id)
+        elif machine.id in self._restarting:
             self._restarting.remove(machine.id)
             self.restarts.add((now, machine.id))
-        elif machine.node is not None and machine.leaving and machine.node.restart.deadline:
-            self._restarting.add(machine.id)
-        self.process_states[machine.id].set(now, _process_state(machine))
-        if machine.node is None and (now, machine.id) not in self.restarts:
-            for id, point in [*self._confirmed_live]:
+        process_states.set(now, _process_state(machine))
+        if node is None and (now, machine.id) not in self.restarts:
+            for id, point in list(self._confirmed_live):
                 if id == machine.id:  # the next process must confirm the resource again
                     self._set_confirmed_live(machine, point, False)
         self._record_quorum(machine)
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
-        for system in machine.config.me.systems if machine.node is not None else ():
+        if machine.node is None:
+            return
+        for system in machine.config.me.systems:
             penalty = advertised_penalty(machine, system)
             if penalty != self._advertised[machine.id, system]:
                 self._advertised[machine.id, system] = penalty
                 self.penalties.append(PenaltyChange(self._world.now, machine.id, system, penalty))
-                self._network_changes = -1
+                self._evaluated_changes = _STALE
             role = role_report(machine.beliefs.record, system).role
             if role not in (ServiceRole.UNKNOWN, self._roles.get((machine.id, system))):
                 self._roles[machine.id, system] = role
@@ -314,7 +333,7 @@ class Recording(WorldObserver):
         confirmed = len(machine.beliefs.confirmed_down)
         if confirmed != self._confirmed[machine.id]:
             self._confirmed[machine.id] = confirmed
-            self._network_changes = -1
+            self._evaluated_changes = _STALE
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         point = call.system, call.datum
@@ -326,9 +345,11 @@ class Recording(WorldObserver):
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         point = call.system, call.datum
         self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, good))
-        beside = call.system not in self._by_hooks and not call.hook.provided
-        if call.event == "alive" and not (beside and good):  # the VIPs follow
-            (self._activated.add if good else self._activated.discard)((machine.id, point))
+        # Where hooks run beside the address provider, the VIPs follow a successful hook.
+        beside_provider = call.system not in self._by_hooks and not call.hook.provided
+        vips_follow = beside_provider and good
+        if call.event == "alive" and not vips_follow:
+            _set_membership(self._activated, (machine.id, point), good)
             self._set_confirmed_live(machine, point, good and machine.node is not None)
             if good and call.system in self._by_hooks:
                 self.announced(machine, point)
@@ -343,7 +364,7 @@ class Recording(WorldObserver):
             self._activated.discard((machine.id, point))
         self._update_live(machine, point)
         owners = self._owners.setdefault(point, set())
-        (owners.add if serves else owners.discard)(machine.id)
+        _set_membership(owners, machine.id, serves)
         if TOPOLOGIES[self.points[point].type].single_owner:
             self._touched.add(point)  # classified at the end of the step
 
@@ -367,18 +388,17 @@ class Recording(WorldObserver):
         self.eligibility_changes.append(
             EligibilityChange(self._world.now, machine.id, system, state)
         )
-        self._network_changes = -1
+        self._evaluated_changes = _STALE
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         self.lapses.append(Lapse(self._world.now, machine.id, point))
 
     def _set_confirmed_live(self, machine: Machine, point: Point, confirmed_live: bool) -> None:
-        (self._confirmed_live.add if confirmed_live else self._confirmed_live.discard)(
-            (machine.id, point)
-        )
+        _set_membership(self._confirmed_live, (machine.id, point), confirmed_live)
         self._update_live(machine, point)
 
     def _update_live(self, machine: Machine, point: Point) -> None:
+        """Record whether a data point is now `live` and `answering` on a machine."""
         key = (machine.id, point)
         is_there = point in machine.served and machine.whole(point)
         self._set(self.live, machine, point, is_there and key in self._confirmed_live)
@@ -388,18 +408,19 @@ class Recording(WorldObserver):
 
     def _set(
         self,
-        where: dict[tuple[str, Point], Series[bool]],
+        by_machine_and_point: dict[tuple[str, Point], Series[bool]],
         machine: Machine,
         point: Point,
         value: bool,
     ) -> None:
+        """Record a value; a series is created only when it first becomes true."""
         key = machine.id, point
-        if key in where or value:
-            where.setdefault(key, Series(False)).set(self._world.now, value)
+        if key in by_machine_and_point or value:
+            by_machine_and_point.setdefault(key, Series(False)).set(self._world.now, value)
 
     def stepped(self, now: float) -> None:
-        if self._world.network.changes != self._network_changes:
-            self._network_changes = self._world.network.changes
+        if self._world.network.changes != self._evaluated_changes:
+            self._evaluated_changes = self._world.network.changes
             self.sound.set(now, frozenset(self._find_sound()))
             for name, able in self.able.items():
                 able.set(now, self._find_able(name))
@@ -413,15 +434,13 @@ class Recording(WorldObserver):
             for machine in self._world.machines.values()
             if machine.running and not machine.leaving
         ]
-        return [
-            machine.id
-            for machine in machines
-            if len(
-                {other.id for other in machines if self._mutual(machine, other)}
-                | machine.beliefs.confirmed_down
-            )
-            >= self._world.needed(machine.id)
-        ]
+        sound = []
+        for machine in machines:
+            reached = {peer.id for peer in machines if self._mutual(machine, peer)}
+            counted = reached | machine.beliefs.confirmed_down
+            if len(counted) >= self._world.needed(machine.id):
+                sound.append(machine.id)
+        return sound
 
     def _find_able(self, name: str) -> frozenset[str]:
         if name not in self.config.systems:
@@ -431,8 +450,8 @@ class Recording(WorldObserver):
         penalties = {id: advertised_penalty(self._world.machines[id], name) for id in servers}
         return candidates(states, self.config.systems[name].all_unfit, penalties).servers
 
-    def _mutual(self, one: Machine, two: Machine) -> bool:
-        return self._world.network.mutual(one.address, two.address)
+    def _mutual(self, first: Machine, second: Machine) -> bool:
+        return self._world.network.mutual(first.address, second.address)
 
     def _classify(self, points: Set[Point]) -> None:
         """Record each point's kind of overlap, valid until owners, processes or links change."""
@@ -457,6 +476,13 @@ class Recording(WorldObserver):
         if any(a.node is not None and b.node is not None for a, b in pairs):
             return Sharing.APART
         return Sharing.LEFTOVER
+
+
+def _set_membership(members: set[_T], member: _T, included: bool) -> None:
+    if included:
+        members.add(member)
+    else:
+        members.discard(member)
 
 
 def _process_state(machine: Machine) -> ProcessState:

@@ -32,12 +32,14 @@ class Series(Generic[T]):
 
     def set(self, at: float, value: T) -> None:
         """Set the value from time `at`, which must not precede the last change."""
-        if value != self.now:
-            if self.changes[-1][0] == at and len(self.changes) > 1:
-                self.changes.pop()
-                if self.now == value:
-                    return
-            self.changes.append((at, value))
+        if value == self.now:
+            return
+        last_at, _ = self.changes[-1]
+        if last_at == at and len(self.changes) > 1:
+            self.changes.pop()  # a value that lasted no time is replaced
+            if self.now == value:
+                return
+        self.changes.append((at, value))
 
     def spans(self, until: float) -> Iterator[tuple[Interval, T]]:
         """Yield each interval up to `until` with its value."""
@@ -48,16 +50,16 @@ class Series(Generic[T]):
 
     def when(self, value: T, until: float) -> list[Interval]:
         """Return the intervals up to `until` in which the series had `value`."""
-        return [span for span, found in self.spans(until) if found == value]
+        return [span for span, span_value in self.spans(until) if span_value == value]
 
     def at(self, time: float) -> T:
         """Return the value at `time`, including a change made at exactly that time."""
-        found = self.changes[0][1]
+        current = self.changes[0][1]
         for began, value in self.changes:
             if began > time:
                 break
-            found = value
-        return found
+            current = value
+        return current
 
 
 def total(intervals: Iterable[Interval]) -> float:
@@ -78,27 +80,27 @@ def union(intervals: Iterable[Interval]) -> list[Interval]:
 
 def common(one: Iterable[Interval], two: Iterable[Interval]) -> list[Interval]:
     """Return the intersection of two sets of intervals."""
-    found = []
+    intersection = []
     others = union(two)
     for first in union(one):
         for second in others:
             begin = max(first.begin, second.begin)
             end = min(first.end, second.end)
             if begin < end:
-                found.append(Interval(begin, end))
-    return found
+                intersection.append(Interval(begin, end))
+    return intersection
 
 
 def without(whole: Interval, parts: Iterable[Interval]) -> list[Interval]:
     """Return the intervals of `whole` that `parts` do not cover."""
-    left = []
+    uncovered = []
     begin = whole.begin
     for part in union(parts):
         if part.begin > begin:
-            left.append(Interval(begin, min(part.begin, whole.end)))
+            uncovered.append(Interval(begin, min(part.begin, whole.end)))
         begin = max(begin, part.end)
         if begin >= whole.end:
             break
     if begin < whole.end:
-        left.append(Interval(begin, whole.end))
-    return [interval for interval in left if interval.length > 0]
+        uncovered.append(Interval(begin, whole.end))
+    return [interval for interval in uncovered if interval.length > 0]

@@ -1,4 +1,9 @@
-"""The timeline of a run, with similar events merged into one line."""
+"""The timeline of a run, with similar events merged into one line.
+
+Each event in a `Recording` becomes a sentence of subjects, a `Verb` and objects, such as "flip1
+holds 192.168.0.1". Events that are close in time are merged if they differ only in their subjects,
+and then if they differ only in their objects. Nothing is merged across the start or end of a fault.
+"""
 
 from __future__ import annotations
 
@@ -138,17 +143,18 @@ SHARED = {
 
 @dataclass(frozen=True)
 class _Event:
-    """An event with subjects, a verb and objects; `phase` counts the preceding fault marks.
+    """One sentence of the timeline, which may stand for several merged events.
 
-    Names are unique and in order of first appearance.
+    :ivar phase: the number of fault starts and ends so far; only events of one phase merge.
+    :ivar subjects: unique names, in order of first appearance, as are `objects`.
     """
 
     begin: float
     end: float
     phase: int
-    who: tuple[str, ...]
+    subjects: tuple[str, ...]
     verb: Verb
-    what: tuple[str, ...]
+    objects: tuple[str, ...]
     is_summary: bool = False  # not every subject applies to every object
 
     def joined(self, other: _Event) -> _Event:
@@ -157,9 +163,9 @@ class _Event:
             min(self.begin, other.begin),
             max(self.end, other.end),
             self.phase,
-            tuple(dict.fromkeys(self.who + other.who)),
+            tuple(dict.fromkeys(self.subjects + other.subjects)),
             self.verb,
-            tuple(dict.fromkeys(self.what + other.what)),
+            tuple(dict.fromkeys(self.objects + other.objects)),
         )
 
 
@@ -167,12 +173,14 @@ def timeline(recording: Recording) -> list[Line]:
     """Return the lines of a run's timeline, ordered by start time."""
     starts = sorted(mark.at for mark in recording.faults)
     naming = _Naming(recording)
-    events = [
-        _Event(at, at, sum(start <= at for start in starts), (who,), verb, what)
-        for at, who, verb, what in sorted(_events(recording, naming), key=lambda event: event[0])
-    ]
-    events = _fold(events, lambda event: (event.verb, event.what))
-    events = _fold(events, lambda event: (event.verb, event.who))
+    events = []
+    for at, subject, verb, objects in sorted(
+        _events(recording, naming), key=lambda event: event[0]
+    ):
+        phase = sum(start <= at for start in starts)
+        events.append(_Event(at, at, phase, (subject,), verb, objects))
+    events = _fold(events, lambda event: (event.verb, event.objects))
+    events = _fold(events, lambda event: (event.verb, event.subjects))
     events = _fold_long(events)
     lines = [
         Line(event.begin, event.end, naming.sentence(event), event.verb.tone) for event in events
@@ -183,20 +191,38 @@ def timeline(recording: Recording) -> list[Line]:
     return sorted(lines, key=lambda line: (line.begin, line.tone is not Tone.FAULT))
 
 
-_RawEvent = tuple[float, str, Verb, tuple[str, ...]]
+_RawEvent = tuple[float, str, Verb, tuple[str, ...]]  # time, subject, verb and objects
 
 
 def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
+    """Yield all events; simultaneous ones appear in the timeline in this order."""
+    yield from _of_views(recording)
+    yield from _of_processes(recording)
+    yield from _of_quorum(recording)
+    yield from _of_units_and_hooks(recording, naming)
+    yield from _of_ownership(recording, naming)
+    yield from _of_kernels(recording, naming)
+    yield from _of_reconfigurations(recording)
+    yield from _of_eligibility(recording)
+    yield from _of_overlaps(recording, naming)
+
+
+def _of_views(recording: Recording) -> Iterator[_RawEvent]:
     for view in _lasting(recording.views):
         if view.by != view.member:
             yield view.at, view.by, SEES[view.after], (view.member,)
-    yield from _of_processes(recording)
+
+
+def _of_units_and_hooks(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for change in recording.units:
         if change.state in UNITS:
             yield change.at, change.id, UNITS[change.state], (change.unit,)
     for run in recording.hooks:
         if run.good is False:
             yield run.at, run.id, FAILS[run.event], (naming.point(run.point),)
+
+
+def _of_ownership(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for (id, point), live in recording.live.items():
         for at, is_live in live.changes[1:]:
             if is_live:
@@ -205,16 +231,24 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
         for at, serves in served.changes[1:]:
             if not serves:
                 yield at, id, RELEASES, (naming.point(point),)
+
+
+def _of_kernels(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for mark in recording.links:
         yield mark.at, mark.id, LINK_UP if mark.up else LINK_DOWN, (mark.interface,)
     for lapse in recording.lapses:
         yield lapse.at, lapse.id, LAPSES, (naming.point(lapse.point),)
+
+
+def _of_reconfigurations(recording: Recording) -> Iterator[_RawEvent]:
     for answer in recording.answers:
         if answer.refusal is None:
             yield answer.at, answer.id, APPLIES, ()
         else:
             yield answer.at, answer.id, REFUSES, (answer.refusal,)
-    yield from _of_eligibility(recording)
+
+
+def _of_overlaps(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for point, sharing in recording.sharing.items():
         for interval, how in sharing.spans(recording.end):
             if how is not Sharing.NONE and interval.length >= BRIEF:
@@ -248,6 +282,7 @@ def _lasting(views: Iterable[View]) -> Iterator[View]:
 
 
 def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
+    # An exit at one of these times is explained by the line of its fault or reset.
     killed = {mark.at for mark in recording.faults if mark.began}
     yield from ((at, id, RESET, ()) for at, id in sorted(recording.resets))
     killed |= {at for at, _ in recording.resets}
@@ -258,15 +293,12 @@ def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
                 yield at, id, STARTS, ()
             elif (at, id) in recording.restarts:
                 yield at, id, RESTARTS, ()
-            elif (
-                before is ProcessState.LEAVING
-                and state is ProcessState.STOPPED
-                and at not in killed
-            ):
-                yield at, id, LEFT, ()
             elif state is ProcessState.STOPPED and at not in killed:
-                yield at, id, ENDS, ()
+                yield at, id, LEFT if before is ProcessState.LEAVING else ENDS, ()
             before = state
+
+
+def _of_quorum(recording: Recording) -> Iterator[_RawEvent]:
     for id, quorum_series in recording.has_quorum.items():
         for at, has_quorum in quorum_series.changes[1:]:
             if recording.process_states[id].at(at) is not ProcessState.STOPPED:
@@ -275,14 +307,14 @@ def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
 
 def _fold(events: Iterable[_Event], key: Callable[[_Event], Hashable]) -> list[_Event]:
     """Merge events with the same key, unless a fault or more than `APART` separates them."""
-    open_: dict[Hashable, int] = {}
+    latest_index: dict[Hashable, int] = {}
     folded: list[_Event] = []
     for event in events:
-        at = open_.get((event.phase, key(event)))
-        if at is not None and event.begin - folded[at].end <= APART:
-            folded[at] = folded[at].joined(event)
+        index = latest_index.get((event.phase, key(event)))
+        if index is not None and event.begin - folded[index].end <= APART:
+            folded[index] = folded[index].joined(event)
         else:
-            open_[event.phase, key(event)] = len(folded)
+            latest_index[event.phase, key(event)] = len(folded)
             folded.append(event)
     return folded
 
@@ -299,7 +331,10 @@ def _fold_long(events: Sequence[_Event]) -> list[_Event]:
             and event.phase == whole.phase
             and whole.begin <= event.begin <= whole.end
         ]
-        folded += [replace(whole, is_summary=True)] if len(parts) > ALIKE else parts
+        if len(parts) > ALIKE:
+            folded.append(replace(whole, is_summary=True))
+        else:
+            folded += parts
     return folded
 
 
@@ -318,14 +353,15 @@ class _Naming:
 
     def sentence(self, event: _Event) -> str:
         """Return the text of an event."""
-        verb = event.verb.one if len(event.who) == 1 else event.verb.many
-        who = self._names(event.who, others=event.what)
-        what = self._names(event.what, others=event.who) if event.what else ""
+        verb = event.verb.one if len(event.subjects) == 1 else event.verb.many
+        subjects = self._names(event.subjects, others=event.objects)
+        objects = self._names(event.objects, others=event.subjects) if event.objects else ""
         if event.is_summary and event.verb in SEES.values():
-            what = f"some of {what}"
-        return f"{who} {verb}".replace("{what}", what)
+            objects = f"some of {objects}"
+        return f"{subjects} {verb}".replace("{what}", objects)
 
     def _names(self, names: Sequence[str], others: Sequence[str]) -> str:
+        """List a few names, or count many; `others` are the names opposite the verb."""
         if len(names) <= NAMED:
             return ", ".join(names)
         if set(names) <= self._servers:
