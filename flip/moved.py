@@ -192,6 +192,16 @@ def _add_aliases(module: ModuleType, table: _Table) -> None:
         else:
             setattr(owner, old, _forwarding(new))
 
+    if lazy:
+        _add_lazy_names(module, lazy)
+
+
+def _add_lazy_names(module: ModuleType, lazy: dict[str, str]) -> None:
+    """Give a module a `__getattr__` that imports these names, and defers to any earlier one.
+
+    :param lazy: the dotted path of the current object, by released name.
+    """
+
     def moved(name: str) -> object:
         if name == "__all__":
             return sorted({*vars(moved)["lazy"], *(key for key in vars(module) if key[0] != "_")})
@@ -202,10 +212,9 @@ def _add_aliases(module: ModuleType, table: _Table) -> None:
     def missing(name: str) -> object:
         raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
 
-    if lazy:
-        fallback = vars(module).get("__getattr__", missing)
-        vars(moved)["lazy"] = (*lazy, *getattr(fallback, "lazy", ()))
-        vars(module)["__getattr__"] = moved
+    fallback = vars(module).get("__getattr__", missing)
+    vars(moved)["lazy"] = (*lazy, *getattr(fallback, "lazy", ()))
+    vars(module)["__getattr__"] = moved
 
 
 def _wrap(owner: object, path: str, current: str, keywords: dict[str, str]) -> None:

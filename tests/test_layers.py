@@ -420,6 +420,26 @@ class StructureTests(SynchronousTestCase):
         }
         assert_that(found, equal_to(USE_SUBPROCESS))
 
+    def test_no_variable_is_called_one_or_it(self) -> None:
+        """A name says what the variable holds. Released parameters keep theirs."""
+        found = [
+            f"{name}:{node.lineno}"
+            for name, _, tree in modules()
+            for node in ast.walk(tree)
+            if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)
+            if node.id in ("one", "it")
+        ]
+        assert_that(found, empty())
+
+    def test_no_loop_hides_a_condition_in_its_iterable(self) -> None:
+        found = [
+            f"{name}:{node.iter.lineno}"
+            for name, _, tree in modules()
+            for node in ast.walk(tree)
+            if isinstance(node, ast.For | ast.comprehension) and isinstance(node.iter, ast.IfExp)
+        ]
+        assert_that(found, empty())
+
     def test_every_module_has_a_docstring(self) -> None:
         undocumented = [name for name, _, tree in modules() if not ast.get_docstring(tree)]
         assert_that(undocumented, empty())

@@ -76,10 +76,11 @@ def preview_failures(
 
 def _without_quorum(cluster: Proposal, system: System) -> PredictedPlacement:
     """Return what the surviving owners keep while no node may acquire anything (R1)."""
-    holds = system.on_isolation == "hold" and not system.exclusive
-    owners = {
-        datum: tuple(id for id in cluster.holders(system.name, datum) if id in cluster.present)
-        for datum in (system.data if holds else ())
-    }
+    owners = {}
+    keeps_resources = system.on_isolation == "hold" and not system.exclusive
+    if keeps_resources:
+        for datum in system.data:
+            holders = cluster.holders(system.name, datum)
+            owners[datum] = tuple(id for id in holders if id in cluster.present)
     unserved = {datum: NO_QUORUM for datum in system.data if not owners.get(datum)}
     return PredictedPlacement(owners, frozenset(), True, unserved)
