@@ -20,6 +20,7 @@ class ProposerTests(SynchronousTestCase):
 
     def setUp(self):
         self.clock, self.learnt, self.writes, self.absent = Clock(), [], [], {"c"}
+        self.lagging = set()  # acceptors that cannot fetch the committed revision
         self.stores = {
             id: AcceptorStore(
                 AcceptorState(id, 1, b"1"),
@@ -53,7 +54,7 @@ class ProposerTests(SynchronousTestCase):
         if id in self.absent:
             return fail(SyncFailed("(no answer)"))
         acceptor, state = self.acceptors[id], self.stores["a"].state
-        if self.stores[id].state.number < state.number:
+        if self.stores[id].state.number < state.number and id not in self.lagging:
             acceptor.adopt(state.number, state.document)
         return Deferred.fromCoroutine(acceptor.vote(request))
 
@@ -85,6 +86,13 @@ class ProposerTests(SynchronousTestCase):
         self.accept("c", 2, b"2 chosen")
         self.outcome(self.proposer.confirm())
         assert_that(self.stores["a"].state.document, equal_to(b"2 chosen"))
+
+    def test_acceptor_that_lacks_the_revision_does_not_confirm_it(self):
+        self.acceptors["a"].adopt(2, b"2")
+        self.lagging.add("b")
+        assert_that(self.outcome(self.proposer.confirm()), equal_to(Outcome.UNCHANGED))
+        self.lagging.clear()
+        assert_that(self.outcome(self.proposer.confirm()), equal_to(Outcome.DECIDED))
 
     def test_confirm_needs_a_quorum(self):
         """A node on its own cannot know that its revision is the latest."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import TypeVar
 
 from hamcrest import (
@@ -18,6 +19,7 @@ from hamcrest import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.config.values import ERA
 from flip.exclusive import lease_client
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.lease import NOTICE, LeaseTerms, claims_hash
@@ -429,6 +431,26 @@ class WatchdogTests(LeaseClientTestCase):
         self.wall_offset += 60
         self.client.act()
         assert_that([self.notes, self.changed], equal_to([[], []]))
+
+
+class ForcedReconfigurationTests(LeaseClientTestCase):
+    """Only flip1 remains a voter; the other two may have granted a rival."""
+
+    def force(self) -> None:
+        remaining = system(
+            data=self.data, exclusive=True, hook_timeout=1.0, lease=5.0, voters=("flip1",)
+        )
+        self.client.switch(replace(config(remaining), revision=ERA), {"ip": self.guard})
+
+    def test_late_answer_to_an_earlier_request_is_no_quorum(self) -> None:
+        self.permit.pursue("a")
+        request = dict(self.sent(GrantRequest))["flip1"]
+        self.force()
+        self.wire.deliver("flip1", GrantAnswer(0, 0, request.nonce, "ip", request.points))
+        assert_that(self.permit.permitted("a"), equal_to(False))
+        self.clock.advance(1)
+        self.grant("flip1")
+        assert_that(self.permit.permitted("a"), equal_to(True))
 
 
 class LargeTests(LeaseClientTestCase):

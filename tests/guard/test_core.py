@@ -541,6 +541,14 @@ class LockTests(GuardCoreTestCase):
         self.guard.wait(0.02)
         assert_that(self.guard.take_started(), equal_to(["down a"]))
 
+    def test_orphaned_hook_is_recorded_for_the_next_guard(self) -> None:
+        """Taking the lock clears its record, and this guard may die before the hook exits."""
+        orphan = OrphanedHook(self.guard.clock.seconds() + 0.7, 17)
+        self.guard.lock.left = {A: orphan}
+        self.guard.lock.remaining = {17}
+        self.guard.order("down", "a")
+        assert_that(self.guard.lock.noted, equal_to({A: orphan}))
+
     def test_wait_ends_when_the_orphaned_process_exits(self) -> None:
         self.guard.lock.left = {A: OrphanedHook(self.guard.clock.seconds() + 0.7, 17)}
         self.guard.lock.remaining = {17}

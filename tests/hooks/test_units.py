@@ -172,6 +172,13 @@ class HookTests(SynchronousTestCase):
         self.patch(units.time, "sleep", lambda _: self.systemd.install("b.service"))
         assert_that(self.hook("down", "all.target")[0], equal_to(0))
 
+    def test_stop_fails_while_a_unit_that_is_bound_to_it_runs(self):
+        self.systemd.install("db.service", BoundBy="b.service")
+        self.systemd.set("b.service", ActiveState="active")
+        assert_that(self.hook("down", "db.service")[0], equal_to(1))
+        self.systemd.set("b.service", ActiveState="inactive")
+        assert_that(self.hook("down", "db.service")[0], equal_to(0))
+
     def test_stop_overtakes_a_shutdown_but_not_a_unit_that_is_stopping(self):
         self.systemd.install(ORDERING_TARGET, ActiveState="active", Job=7)
         self.systemd.set("a.mount", ActiveState="active", Job=8, Before="c.service")

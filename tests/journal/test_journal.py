@@ -470,6 +470,18 @@ class UnwritableTests(JournalTestCase):
         third = self.journal(Path(reopened.path).parent)
         assert_that(third.clean, equal_to(False))
 
+    def test_journal_that_can_only_be_read_is_not_clean(self) -> None:
+        """The previous run may have been unable to record its claims, or the stale mark."""
+
+        def refuse(store, writes):
+            raise sqlite3.OperationalError("attempt to write a readonly database")
+
+        self.journal().hold(ONE)
+        assert_that(self.after_crash().clean, equal_to(True))
+        self.patch(Store, "apply", refuse)
+        reopened = self.after_crash()
+        assert_that([reopened.held(), reopened.clean], equal_to([[ONE], False]))
+
     def test_everything_is_written_once_there_is_space_again(self) -> None:
         journal = self.journal()
         journal.note_event("first", "")

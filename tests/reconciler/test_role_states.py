@@ -140,7 +140,8 @@ class RaceTests(SynchronousTestCase):
 
     def test_standby_report_from_before_the_term_does_not_end_it(self):
         now = view(b=RolePeer(STANDBY, self.OWNER.term), c=RolePeer(UNKNOWN, self.LATER))
-        assert_that(rival(step(self.OWNER, now), now), equal_to("b"))
+        for state in (self.OWNER, RoleState()):  # a former owner, and a node that was promoted
+            assert_that(rival(step(state, now), now), equal_to("b"))
 
     def test_uninterrupted_owner_outbids_a_greater_term_of_a_returning_node(self):
         now = view(holds=True, b=RolePeer(PRIMARY, self.LATER))

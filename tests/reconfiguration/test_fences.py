@@ -2,9 +2,10 @@
 
 import copy
 
-from hamcrest import assert_that, contains_string, empty, equal_to, less_than
+from hamcrest import assert_that, contains_string, empty, equal_to, less_than, not_
 from twisted.internet.defer import Deferred
 
+from flip.exclusive.lease import kept
 from flip.simulation.distributions import Uniform
 from flip.simulation.observer import WorldObserver
 from tests.cluster.case import larger
@@ -87,6 +88,16 @@ class FenceTests(ReconfigurationCase):
             world.run(3)
             assert_that(self.owners.twice, empty(), name)
             assert_that(self.node().committed.fences, empty(), name)
+
+    def test_owner_that_has_lost_its_state_cannot_lift_the_fence_early(self):
+        """It does not know what it held, so only the end of the old lease proves a release."""
+        world = self.prepare()
+        world["n2"].kill()
+        world.run(3)
+        self.apply(renamed(self.file))
+        self.restart("n2", lose_state=True)
+        assert_that(self.node().committed.fences, not_(empty()))
+        world.run_until(lambda: not self.node().committed.fences, kept(10))
 
     def test_local_reload_that_would_need_a_fence_is_refused(self):
         """Only a revision can hold a fence."""
