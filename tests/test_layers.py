@@ -421,11 +421,13 @@ class StructureTests(SynchronousTestCase):
         assert_that(found, equal_to(USE_SUBPROCESS))
 
     def test_no_variable_is_called_one_or_it(self) -> None:
-        """A name says what the variable holds. Released parameters keep theirs."""
+        """A name says what the variable holds. Released parameters and fields keep theirs."""
         found = [
             f"{name}:{node.lineno}"
             for name, _, tree in modules()
-            for node in ast.walk(tree)
+            for function in statements(tree)
+            if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
+            for node in ast.walk(function)
             if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)
             if node.id in ("one", "it")
         ]
