@@ -77,7 +77,7 @@ class Claimant:
         self._backoff_until: dict[str, float] = {}  # per data point whose claim was withdrawn
         self._failures: dict[str, int] = {}  # per data point, withdrawals since its last lease
         self._data = frozenset(data)
-        self._leftovers = set(data)  # possibly left by an earlier run; `down` has not run yet
+        self._leftovers = set(self._data)  # possibly left by an earlier run; `down` has not run yet
         self._requests: dict[int, _Request] = {}  # by nonce, oldest first
         self._fresh: dict[str, None] = {}  # claims not yet sent to any voter
         self._unanswered_since: dict[str, float] = {}  # per voter, its first unanswered request
@@ -90,8 +90,9 @@ class Claimant:
         treated as possibly left active by an earlier run.
         """
         self._timeout = timeout
-        self._leftovers |= set(data) - self._data
-        self._data = frozenset(data)
+        configured = frozenset(data)
+        self._leftovers |= configured - self._data
+        self._data = configured
         if terms == self.terms:
             return
         # A grant lasts for the lease that was requested. Shifting the send times by the difference
@@ -108,6 +109,7 @@ class Claimant:
         self._requests = {
             nonce: replace(request, sent=request.sent - lease_increase)
             for nonce, request in self._requests.items()
+            if request.voter in terms.voters  # a removed voter's late grant must not count
         }
         self._unanswered_since = {
             voter: since for voter, since in self._unanswered_since.items() if voter in terms.voters

@@ -124,6 +124,31 @@ class QuorumTests(ClaimantTestCase):
         assert_that(self.permitted("b"), equal_to(True))
 
 
+class ChangedVotersTests(ClaimantTestCase):
+    """The voter v4 is removed, which lowers the quorum from three to two."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.claimant.switch(LeaseTerms((*VOTERS, "v4"), TERMS.lease, TERMS.margin), "a", PATIENCE)
+        self.claimant.pursue("a")
+        self.nonces = self.ask_all()
+        self.nonces["v4"] = 4444
+        self.claimant.asked(4444, "v4", {"a": FIRST}, self.now)
+
+    def test_grant_of_a_removed_voter_does_not_count(self) -> None:
+        """v1 and v4 are a majority of neither list, so v2 and v3 could grant a second lease."""
+        self.answer("v4", self.nonces["v4"])
+        self.claimant.switch(TERMS, "a", PATIENCE)
+        self.answer("v1", self.nonces["v1"])
+        assert_that(self.permitted(), equal_to(False))
+
+    def test_late_grant_counts_only_from_a_remaining_voter(self) -> None:
+        self.claimant.switch(TERMS, "a", PATIENCE)
+        for voter, permitted in (("v1", False), ("v4", False), ("v2", True)):
+            self.answer(voter, self.nonces[voter])
+            assert_that(self.permitted(), equal_to(permitted), voter)
+
+
 class ChangedLeaseTests(ClaimantTestCase):
     """A request sent before the lease changed is granted for the old duration."""
 
