@@ -10,7 +10,14 @@ from tests.cluster.case import ONE, ClusterTestCase, system
 OWNER, HEIR = "flip", "flip1"
 STOP = 25.0  # seconds that a slow stop takes
 FAILOVER = 15.0  # seconds
-FENCED = {"exclusive": True, "fence": "watchdog", "type": "failover", "data": [ONE]}
+FENCED = {
+    "exclusive": True,
+    "fence": "watchdog",
+    "type": "failover",
+    "data": [ONE],
+    "order": [OWNER, HEIR],
+    "hook_timeout": 60_000,
+}
 
 
 class Resets(WorldObserver):

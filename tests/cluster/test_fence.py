@@ -15,8 +15,6 @@ from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, STOP, FenceT
 from tests.laws import changes
 from tests.matchers import has_item
 
-FENCED |= {"order": [OWNER, HEIR], "hook_timeout": 60_000}
-
 
 class FailureTests(FenceTestCase):
     def setUp(self):
