@@ -61,6 +61,7 @@ class ConnectionResetter:
         deadline = self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
         places = {(address.ip, self._table.links[address.interface].number) for address in leaving}
+        # Each round lists a limited number of connections. The first ignores the deadline.
         while listed := self._connections.to(ips, handled):
             connections = _on_leaving_links(listed, places)
             connected = {connection.ip for connection in connections}
@@ -126,9 +127,11 @@ class ConnectionResetter:
         route = route_payload(
             packed, 8 * len(packed), place, table=LOCAL_TABLE, scope=ANY_SCOPE, kind=LOCAL
         )
+        # To Linux, the same IP with a different anchor would be a new address.
         anchor = self._table.anchors(link.number, address.ip, address.prefix)[0]
+        # A new lifetime must not harm the route to an IPv6 subnet.
         before, after = routing(address, LAST, self._table, batch)
-        short_lifetime = new_address(address, link.number, LAST, None, anchor=anchor)
+        short_lifetime = new_address(address, link.number, valid=LAST, label=None, anchor=anchor)
         return [*before, short_lifetime, *after, Request(DELETE_ROUTE, ACK, route)]
 
 

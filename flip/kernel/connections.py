@@ -123,7 +123,7 @@ class TcpConnections:
     def _destroy(self, connections: Sequence[TcpConnection]) -> RequestResult | None:
         """Destroy sockets, and return the first error; an error does not affect the others."""
         requests = (
-            frame(Request(DESTROY, 0, ABOUT.pack(family, socket.IPPROTO_TCP, identity)), 1)
+            frame(Request(DESTROY, 0, ABOUT.pack(family, socket.IPPROTO_TCP, identity)), sequence=1)
             for _, family, identity in connections
         )
         try:
@@ -135,6 +135,7 @@ class TcpConnections:
                             return read_result(answer)
         except (OSError, MalformedMessage) as error:
             result = _result(error)
+            # EAGAIN: all replies have been read. ENOBUFS: some were lost, so no error is known.
             return None if result.errno in (errno.EAGAIN, errno.ENOBUFS) else result
 
     def _dump(self, request: Request, skipped: Container[TcpConnection]) -> list[TcpConnection]:

@@ -93,16 +93,16 @@ def obstacle(
     """
     own = (address for address in present if address.interface == link.name)
     reason = None
-    if not link.announces:
+    if not link.announces:  # it does not use ARP
         if vips.macvlan is not None:
-            reason = _of_silent_parent(vips, own)
+            reason = _silent_parent_obstacle(vips, own)
     elif 4 in vips.versions:
         if vips.macvlan is None:
-            reason = _of_arp(read, vips, own)
+            reason = _arp_obstacle(read, vips, own)
         else:
-            reason = _of_virtual_arp(read, vips, own)
+            reason = _virtual_arp_obstacle(read, vips, own)
     if reason is None and 6 in vips.versions:
-        return _of_ipv6(read, vips)
+        return _ipv6_obstacle(read, vips)
     return reason
 
 
@@ -128,14 +128,14 @@ def sharing_obstacle(read: Sysctls, vips: InterfaceVips, present: Iterable[Addre
     if _effective(read, vips.interface, "arp_ignore") != OWN:
         return None
     own = (address for address in present if address.interface == vips.interface)
-    if len(_within(singles, own)) == len(singles):
+    if len(_within(singles, own)) == len(singles):  # all are in the interface's subnets
         return None
     where = "all" if read(4, "all", "arp_ignore") == OWN else vips.interface
     name = _sysctl(4, where, "arp_ignore")
     return f"{name} is {OWN}, and a VIP is outside the subnets of {vips.interface}"
 
 
-def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
+def _arp_obstacle(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
     """Judge VIPs without a macvlan. One outside the link's subnets may be routed to this host.
 
     With arp_ignore 2, even a /32 answers if the interface has a subnet that contains it.
@@ -149,13 +149,12 @@ def _of_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str |
     return None
 
 
-def _of_virtual_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
+def _virtual_arp_obstacle(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
     """Judge VIPs on a macvlan. As without one, a /32 outside the link's subnets may be routed."""
     ignore = read(4, "all", "arp_ignore") or 0
     filters = read(4, "all", "arp_filter")
-    if _answers_for_all(_effective(read, vips.interface, "arp_ignore")) and _answers_for_all(
-        ignore
-    ):
+    parent_ignore = _effective(read, vips.interface, "arp_ignore")
+    if _answers_for_all(parent_ignore) and _answers_for_all(ignore):
         return None  # the parent answers if the macvlan does not; see `flaw`
     if ignore not in (OWN_SUBNET, NEVER) and not filters:
         return None
@@ -166,14 +165,13 @@ def _of_virtual_arp(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) 
         return _blame_all("does not answer ARP", "arp_ignore", ignore)
     if ignore == OWN_SUBNET and in_parent_subnets - in_vip_subnets:
         return _blame_all("does not answer ARP for a /32", "arp_ignore", ignore)
-    if (
-        filters and in_parent_subnets
-    ):  # Linux answers only on the interface that routes to the client
+    if filters and in_parent_subnets:
+        # Linux answers only on the interface that routes to the client.
         return _blame_all("does not answer ARP", "arp_filter", filters)
     return None
 
 
-def _of_silent_parent(vips: InterfaceVips, own: Iterable[Address]) -> str | None:
+def _silent_parent_obstacle(vips: InterfaceVips, own: Iterable[Address]) -> str | None:
     """Judge VIPs on the macvlan of an interface without ARP, through which their replies leave."""
     routed = (vip for vip in (*vips.of(4), *vips.of(6)) if not vip.ip.startswith("fe80:"))
     if _within(routed, own):
@@ -191,30 +189,31 @@ def _blame_all(effect: str, name: str, value: int) -> str:
     return f"a virtual MAC {effect}, because {_sysctl(4, 'all', name)} is {value}"
 
 
-def _of_ipv6(read: Sysctls, vips: InterfaceVips) -> str | None:
+def _ipv6_obstacle(read: Sysctls, vips: InterfaceVips) -> str | None:
     """Return why IPv6 VIPs would not work on their interface or macvlan, or None."""
     name = vips.interface
     disabled = read(6, name, "disable_ipv6")
     if disabled is None and read(4, name, "forwarding") is not None:  # /proc/sys is not hidden
         return f"{name} has no IPv6; the kernel lacks it, or the MTU is below 1280"
     if vips.macvlan is not None:
-        return _of_virtual_ipv6(read, vips, vips.macvlan)
+        return _virtual_ipv6_obstacle(read, vips, vips.macvlan)
     return f"IPv6 is disabled by {_sysctl(6, name, 'disable_ipv6')}" if disabled else None
 
 
-def _of_virtual_ipv6(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> str | None:
+def _virtual_ipv6_obstacle(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> str | None:
     """Judge IPv6 VIPs on a macvlan, which is created with the settings of "default"."""
     parent = macvlan.parent
+    # The macvlan's own setting is None while it does not exist.
     if read(6, "default", "disable_ipv6") and read(6, macvlan.name, "disable_ipv6") != 0:
         return f"IPv6 is disabled by {_sysctl(6, 'default', 'disable_ipv6')}"
     if read(6, parent, "disable_ipv6"):  # replies need a route through the macvlan then
         routed = [vip for vip in vips.of(6) if not ip_address(vip.ip).is_link_local]
         if len(_within(routed, routed)) < len(routed):
             return f"IPv6 is disabled by {_sysctl(6, parent, 'disable_ipv6')}"
-    return _of_virtual_router(read, vips, macvlan)
+    return _virtual_router_obstacle(read, vips, macvlan)
 
 
-def _of_virtual_router(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> str | None:
+def _virtual_router_obstacle(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan) -> str | None:
     """Judge link-local VIPs on a router, whose macvlan must forward like its parent.
 
     Linux sets the router flag of a neighbour advertisement from the interface's own setting.
@@ -241,7 +240,7 @@ def _effective(read: Sysctls, interface: str, name: str) -> int:
 
 
 def _within(addresses: Iterable[Address], others: Iterable[Address]) -> list[Address]:
-    """Return the addresses that are in a subnet of one of the others."""
+    """Return the addresses that are in a subnet of one of the others; a /32 or /128 has none."""
     subnets = {
         ip_network((other.ip, other.prefix), strict=False)
         for other in others

@@ -408,6 +408,7 @@ class Kernel(Protocol):
     def routing(self, removed: Callable[[], None]) -> Routing:
         """Return a `flip.kernel.fib.routing.Routing` for routes and rules; call after `start`.
 
+        :param removed: called for every change of a route or rule, not only for a removal.
         :raises AddressError: the notification socket cannot be opened.
         """
 

@@ -115,6 +115,7 @@ class LinuxKernel:
         return Deferred.fromCoroutine(self._start())
 
     async def _start(self) -> None:
+        """Start; a missing capability takes precedence over the errors that it may cause."""
         problem = capabilities.problem(self._missing())
         try:
             # Dump even without capabilities, so that releasing an absent address can succeed.
@@ -151,6 +152,7 @@ class LinuxKernel:
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> Deferred[list[AddressError | None]]:
         """Apply changes in batches."""
+        # A `Renewal` holds its cached messages. Anything else is copied, because it may be queued.
         return self._changes.make(changes if isinstance(changes, Renewal) else tuple(changes))
 
     def addresses(self) -> Mapping[Address, Assigned]:
@@ -197,6 +199,7 @@ class LinuxKernel:
         if link is None or not (link.up and can_probe(link)):
             return None
         frame = question(address, link.mac, source)
+        # Listen before sending, so that no reply is missed. The timeout begins with `sent`.
         sent: Deferred[None] = Deferred()
         answered = self._probes.wait(address, replies=replies, sent=sent)
         try:

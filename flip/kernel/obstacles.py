@@ -31,33 +31,35 @@ def obstacles(
         places.setdefault((name, macvlan, address.version), []).append(address)
     reasons: dict[Address, str] = {}
     for (name, macvlan, _), addresses in places.items():
-        if common_reason := _of_interface(table, InterfaceVips(name, macvlan, addresses)):
+        if common_reason := _interface_obstacle(table, InterfaceVips(name, macvlan, addresses)):
             reasons |= dict.fromkeys(addresses, common_reason)
             continue
         for address in addresses:
             existing = None if address.ip in ours else table.other_prefix(address)
-            if existing is not None and not table.addresses[existing].marked:
+            if existing is not None and not table.addresses[existing].marked:  # not flip's
                 reasons[address] = f"{address} conflicts with {existing}"
     return reasons
 
 
-def _of_interface(table: Table, vips: InterfaceVips) -> str | None:
+def _interface_obstacle(table: Table, vips: InterfaceVips) -> str | None:
     """Return why none of these VIPs would work on their interface, or None."""
     link = table.links.get(vips.interface)
     if link is None:
         return None
-    if vips.macvlan is not None and (reason := _of_macvlan(table, vips.macvlan)):
+    if vips.macvlan is not None and (reason := _macvlan_obstacle(table, vips.macvlan)):
         return f"{link.name} cannot carry a virtual MAC, because {reason}"
     return obstacle(sysctl, vips, link, table.addresses)
 
 
-def _of_macvlan(table: Table, macvlan: Macvlan) -> str | None:
+def _macvlan_obstacle(table: Table, macvlan: Macvlan) -> str | None:
     """Return why a macvlan cannot be created on its parent, or None."""
     parent = table.links[macvlan.parent]
     link = table.links.get(macvlan.name)
     if link is not None:
-        return None if link.lower is not None else f"the name {link.name} is taken"
-    if len(parent.mac) != len(BROADCAST) or not any(parent.mac):
+        is_macvlan = link.lower is not None
+        return None if is_macvlan else f"the name {link.name} is taken"
+    has_ethernet_mac = len(parent.mac) == len(BROADCAST) and any(parent.mac)  # that of `lo` is 0
+    if not has_ethernet_mac:
         return "it is not an Ethernet interface"
     if parent.port:
         return f"it is a {parent.port} port"

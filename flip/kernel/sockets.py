@@ -155,14 +155,14 @@ class HostSockets:
         sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, protocol)
         sock.setblocking(False)
         _enlarge(sock)
-        listen_to_arp(sock, False)
+        listen_to_arp(sock, listening=False)
         return sock
 
     def advertisements(self) -> socket.socket:
         sock = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
         sock.setblocking(False)
         _enlarge(sock)
-        listen_to_advertisements(sock, False)
+        listen_to_advertisements(sock, listening=False)
         sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
         sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVHOPLIMIT, 1)
         return sock
@@ -244,6 +244,7 @@ def _dropping_probes(*, except_tokens: bool) -> Program:
 
 def _broadcasts_about(ranges: Sequence[tuple[int, int]], *, tokens: bool) -> Program:
     """Return a program that accepts ARP broadcasts whose sender or target is in a range."""
+    # The first 4 bytes of the destination are enough to recognize a broadcast.
     dropping_unicast = [(LOAD, 0, 0, _DESTINATION_MAC), (EQUAL, 1, 0, 0xFFFFFFFF), _DROP]
     accepting_ranges = [
         instruction
@@ -276,7 +277,8 @@ def listen_to_routing(sock: Sock) -> None:
     A router has hundreds of thousands of routes, and some that change all the time.
     """
     wanted = (PROTOCOL, *HOST_PROTOCOLS)
-    # Each comparison that is true jumps to the last instruction.
+    # Each comparison that is true jumps to `_ACCEPT`. From the first, that skips the second, the
+    # load, one comparison per protocol and `_DROP`.
     attach_filter(
         sock,
         [

@@ -67,7 +67,7 @@ def subnets_of(
         if address.ip in vips
     )
     diverted = _diverted(own, dead, addresses, outgoing) if dead else {}
-    return Subnets(own, unusable, stuck, present_vips, diverted)
+    return Subnets(own, unusable, stuck, vips=present_vips, diverted=diverted)
 
 
 def _diverted(
@@ -89,7 +89,7 @@ def _diverted(
         narrower = [other for other in contested if other.prefixlen > network.prefixlen]
         neighbour = _neighbour_ip(network, local_ips, narrower)
         if neighbour is not None:
-            diverted[network] = dead.get(outgoing(neighbour) or 0)
+            diverted[network] = dead.get(outgoing(neighbour) or 0)  # no interface has index 0
     return diverted
 
 
@@ -190,6 +190,7 @@ class Subnets:
             raise InterfaceUndetected(f"no interface has a subnet that contains {ip}")
         usable = {(name, network) for name, network in matches if name not in self._unusable}
         narrowest = max((network for _, network in matches), key=lambda network: network.prefixlen)
+        # Linux routes by the narrowest subnet, so only that one shows where replies go.
         if usable and (dead := self.diverted.get(narrowest)):
             return dead  # replies from a different interface would be lost
         best = self._preferred(matches, usable)

@@ -2,7 +2,8 @@
 
 Each change is translated into requests (`plans`) only when its batch is about to be sent, because
 the table and the time left until a deadline can change while it waits. Many similar changes take
-the fast paths in `renewing`. For *anchors*, see `table.AnchorIndex`.
+the fast paths in `renewing`. An *anchor* is an address in 127.0.0.0/8 whose lifetime other
+addresses share; see `table.AnchorIndex`. An interface's `number` is its index.
 """
 
 from __future__ import annotations
@@ -99,7 +100,12 @@ class Changes:
             self._working = False
 
     async def _apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
-        """Apply the changes of one call, with all that must precede and follow them."""
+        """Apply the changes of one call, with all that must precede and follow them.
+
+        Resets and saving routes need the addresses that are about to go, and additions need their
+        macvlan. Routes are restored only after `_roll_back` and `_retire_anchors`, because either
+        can delete an interface's last address.
+        """
         with suppress(AddressError):  # if netlink is down, the removal fails too
             await self._resetter.reset(changes)
         macvlan_errors = await self._macvlans.prepare(changes)
@@ -159,7 +165,10 @@ class Changes:
         return results
 
     async def _in_bulk(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
-        """Apply changes that are `alike`; return no results if each must be (re)sent by itself."""
+        """Apply changes that are `alike`; return no results if each must be (re)sent by itself.
+
+        The exchange calls `build` just before it sends, which sets the two variables below.
+        """
         packed: Bulk | None = None
         notifications_before = 0
 
@@ -229,6 +238,7 @@ class Changes:
                 results.append(plan)
             else:
                 outcome = plan.ended([next(outcomes) for _ in plan.requests])
+                # An address fails with its anchor, which has its lifetime.
                 of_anchor = anchor_outcomes.get((plan.number, plan.anchor), outcome)
                 results.append(self._result(plan, of_anchor if of_anchor.errno else outcome))
         # The kernel sent its notifications before it replied. Read them here, so that those that
@@ -278,12 +288,13 @@ class Changes:
         An anchor that was renewed too late also extends its other addresses, and an address that
         has lost its anchor never expires.
         """
-        removals: dict[RemoveAddress, None] = {}
+        removals: dict[RemoveAddress, None] = {}  # an ordered set
         for change, error in zip(changes, results, strict=True):
             if error is None or isinstance(change, RemoveAddress) or change.anchor is None:
                 continue
             if error.errno == errno.ETIME and change.address in self._table.addresses:
-                removals[RemoveAddress(change.address._replace(ip=change.anchor, prefix=32))] = None
+                anchor = change.address._replace(ip=change.anchor, prefix=32)
+                removals[RemoveAddress(anchor)] = None  # Linux deletes its addresses with it
             elif change.anchor in self._table.anchor_index.broken:
                 removals[RemoveAddress(change.address)] = None
         for change in removals:
@@ -300,7 +311,7 @@ class Changes:
                 continue
             if not table.anchor_index.anchored_to(number, {anchor}):
                 await self._attempt([RemoveAddress(Address(name, anchor, 32))])
-                table.revision += 1
+                table.revision += 1  # invalidates cached renewals
 
     def _is_gone(self, place: tuple[int, str, int], result: RequestResult) -> bool:
         """Return whether an address is absent although its deletion failed.

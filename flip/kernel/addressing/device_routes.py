@@ -43,6 +43,7 @@ class SavedRoute(NamedTuple):
 
 def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[int]:
     """Return the indexes of the interfaces whose last IPv4 address these changes may delete."""
+    # Adding an address that has stopped receiving deletes it first; see `plans._replacing`.
     deleted = {
         change.address
         for change in changes
@@ -77,16 +78,17 @@ def read_route(number: int, message: Message) -> SavedRoute | None:
         return None
     if bytes(fields.get(INTERFACE, b"")) != NUMBER.pack(number):
         return None
-    payload = (
-        ROUTE_HEADER.pack(*header, flags & ON_LINK) + packed_fields
-    )  # other flags are only state
+    settable_flags = flags & ON_LINK  # the others only report the route's state
+    payload = ROUTE_HEADER.pack(*header, settable_flags) + packed_fields
     return SavedRoute(scope, Request(NEW_ROUTE, ACK | CREATE | APPEND, payload))
 
 
 def restoring(routes: Iterable[SavedRoute]) -> list[Request]:
     """Return the requests that add routes, each after those that lead to its gateway."""
+    # A higher scope is a nearer one: direct routes (253) come before those with a gateway (0).
     return [route.request for route in sorted(routes, key=lambda route: -route.scope)]
 
 
 def _may_be_anchor(ip: str, prefix: int) -> bool:
+    """Return whether an address may be an anchor, which is removed with its last VIP."""
     return prefix == 32 and ip.startswith("127.")

@@ -5,6 +5,9 @@ its first entry. Source selection falls back to its first entry of scope "global
 neither, so it has scope "global" behind the host's own address, and scope "host" while the host has
 none on that interface, unless `flip.kernel.addressing.sources` finds that the interface needs it as
 a source. Scope and position only change when an address is deleted and added again.
+
+An *anchor* (see `table.AnchorIndex`) is placed like a VIP. The addresses that share its lifetime
+are secondaries, and have no position of their own.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ class AddressOrder:
         self._own: defaultdict[int, dict[tuple[str, int], int]] = defaultdict(dict)
         # The VIPs and anchors, by IP.
         self._virtual: defaultdict[int, dict[str, _Position]] = defaultdict(dict)
-        self._claimed: set[str] = set()
+        self._claimed: set[str] = set()  # the IPs that this process has added or claimed
 
     def claim(self, number: int, ip: str) -> None:
         """Treat a /32 as flip's, even if it has neither mark nor label."""
@@ -78,13 +81,14 @@ class AddressOrder:
         Return whether it is a VIP that has appeared with an unexpected scope.
         """
         self.sources.add(message)
-        if ":" in message.ip or message.anchor or message.flags & SECONDARY:
+        if ":" in message.ip or message.anchor or message.flags & SECONDARY:  # no primary IPv4
             return False
         own = self._own[message.number]
         virtual = self._virtual[message.number]
         if (message.ip, message.prefix) in own or (message.prefix == 32 and message.ip in virtual):
             return False
-        foreign = ":" in message.label or message.scope != UNIVERSE  # perhaps another cluster's VIP
+        # A /32 with a label of its own ("eth0:x") or a narrow scope may be another cluster's VIP.
+        foreign = ":" in message.label or message.scope != UNIVERSE
         if message.prefix == 32 and (foreign or self.sources.is_vip(message)):
             virtual[message.ip] = _Position(message.scope, next(self._serials))
             return message.scope != self.scope(message.number, hideable=True)
@@ -122,8 +126,8 @@ class AddressOrder:
         """Return whether a /32 is present with a different scope, or ahead of the host's own."""
         position = self._virtual[number].get(ip)
         if position is None:
-            return (ip, 32) in self._own[number]
-        oldest_own = next(iter(self._own[number].values()), 0)
+            return (ip, 32) in self._own[number]  # present, but so far taken for the host's
+        oldest_own = next(iter(self._own[number].values()), 0)  # with none, nothing is ahead
         return position.scope != scope or (scope == UNIVERSE and position.serial < oldest_own)
 
     def claimed(self, number: int) -> set[str]:

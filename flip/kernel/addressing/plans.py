@@ -6,7 +6,11 @@ Most changes need one request. The others work around these properties of Linux:
 - An address's scope, position and anchor cannot be changed in place; see `_replacing`.
 - IPv6 addresses share the route to their subnet; see `flip.kernel.addressing.subnet_routes`.
 
-An interface's `number` is its index. For *anchors*, see `flip.kernel.addressing.table.AnchorIndex`.
+An interface's `number` is its index. An *anchor* is an address in 127.0.0.0/8 whose lifetime other
+addresses share; see `flip.kernel.addressing.table.AnchorIndex`.
+
+Planning is not pure. It records in the table which addresses are flip's, and what it has planned
+for routes and for promote_secondaries, so a plan is meant to be sent.
 """
 
 from __future__ import annotations
@@ -36,6 +40,7 @@ SUCCESS = RequestResult(0)
 class Plan(NamedTuple):
     """The requests, possibly none, that make one change on the interface with index `number`.
 
+    :ivar requests: the preparations, the main request, and then the cleanup.
     :ivar after: how many cleanup requests follow the main request.
     :ivar anchor: the anchor that the address is tied to afterwards.
     :ivar anchoring: the request that sets the anchor's lifetime. It is sent first in the same
@@ -74,9 +79,10 @@ def plan(
 ) -> Plan:
     """Return the plan for a change.
 
-    :param answers: `flip.kernel.addressing.scope.answers_for_host`.
-    :param promoting: `flip.kernel.addressing.scope.promotes`.
+    :param answers: returns whether the named interface answers ARP for addresses of scope "host".
+    :param promoting: returns whether the named interface has promote_secondaries on.
     :param batch: what the earlier plans of the same batch do, which the table does not show yet.
+        `_promoting` adds interface indexes to it, and `subnet_routes` pairs of subnet and IP.
     :raises AddressError: the change is impossible, or its deadline is too close.
     """
     address = change.address
@@ -85,7 +91,10 @@ def plan(
     if isinstance(change, AddAddress):
         if not numbers:
             raise no_interface(address, table.links)
-        addition = _plan_add(change, numbers[-1], table, answers, promoting, batch)
+        (number,) = numbers  # only a removal can have two
+        addition = _plan_add(
+            change, number, table, answers=answers, promoting=promoting, batch=batch
+        )
         before, after = routing(address, change.valid, table, batch)
         requests = [*_promoting(address, addition.number, table, promoting, batch), *before]
         return addition._replace(
@@ -97,7 +106,8 @@ def plan(
         requests += _promoting(address, number, table, promoting, batch)
         before, after = _unrouting(address, number, table, batch)
         requests += [*before, *_deleting(address, number, table), *after]
-    return Plan(change, numbers[-1] if numbers else 0, requests, len(after))
+    # The last deletion is the main request. Without an interface there is none, and the index is 0.
+    return Plan(change, numbers[-1] if numbers else 0, requests, after=len(after))
 
 
 def routing(address: Address, valid: int | None, table: Table, batch: set[Hashable]) -> Surrounding:
@@ -122,14 +132,24 @@ def misplaced(table: Table) -> Iterator[Address]:
     """
     for number, ip, prefix in table.subnet_routes.unrouted():
         yield Address(table.name(number) or "", ip, prefix)
-    order = table.order
     for link in table.links.values():
-        yield from (Address(link.name, ip, 128) for ip in order.sources.misjudged(link.number))
-        if claimed := order.claimed(link.number):
-            scope = order.scope(link.number, answers_for_host(link.name))
-            if ips := {ip for ip in claimed if order.is_misplaced(link.number, ip, scope)}:
-                for ip in (*ips, *table.anchor_index.anchored_to(link.number, ips)):
-                    yield Address(link.name, ip, 32)
+        for ip in table.order.sources.misjudged(link.number):
+            yield Address(link.name, ip, 128)
+        for ip in _misplaced_ipv4(table, link.number, link.name):
+            yield Address(link.name, ip, 32)
+
+
+def _misplaced_ipv4(table: Table, number: int, name: str) -> list[str]:
+    """Return an interface's /32s with the wrong scope or position, and those anchored to them."""
+    order = table.order
+    claimed = order.claimed(number)
+    if not claimed:
+        return []
+    scope = order.scope(number, hideable=answers_for_host(name))
+    ips = {ip for ip in claimed if order.is_misplaced(number, ip, scope)}
+    if not ips:
+        return []
+    return [*ips, *table.anchor_index.anchored_to(number, ips)]
 
 
 def _numbers(change: AddAddress | RemoveAddress, table: Table) -> list[int]:
@@ -155,9 +175,9 @@ def _plan_add(
     """
     address = change.address
     existing = table.other_prefix(address)
-    if existing and not table.addresses[existing].marked:
+    if existing and not table.addresses[existing].marked:  # not flip's, so it must stay
         raise other_prefix(address, existing)
-    if change.valid == 0 and change.by is not None:
+    if change.valid == 0 and change.by is not None:  # its deadline has capped the lifetime at 0
         raise too_late(address)
     scope = UNIVERSE
     anchor = None
@@ -166,14 +186,24 @@ def _plan_add(
         hideable = answers(address.interface)
         table.order.claim(number, address.ip)
         scope = table.order.scope(number, hideable)
-        # With promote_secondaries, the address would outlive its anchor.
+        # An anchor only serves a finite lifetime, and needs ARP answers for scope "host". With
+        # promote_secondaries, the address would outlive its anchor.
         if change.anchor and change.valid and hideable and not promoting(address.interface):
             anchor = _usable_anchor(change.anchor, number, scope, table)
     elif address.prefix == 128:
         table.order.sources.claim(number, address.ip)
         is_source = table.order.sources.prefers(number, address.ip)
-    valid = None if anchor else change.valid
-    add = new_address(address, number, valid, change.label, scope, change.marked, anchor, is_source)
+    valid = None if anchor else change.valid  # an anchored address expires with its anchor
+    add = new_address(
+        address,
+        number,
+        valid,
+        change.label,
+        scope=scope,
+        marked=change.marked,
+        anchor=anchor,
+        source=is_source,
+    )
     if existing:  # from an earlier configuration; an interface can have an IPv6 address only once
         before_deletion, after_deletion = _unrouting(existing, number, table, batch)
         return Plan(
@@ -181,11 +211,11 @@ def _plan_add(
             number,
             [*before_deletion, delete_address(existing, number), *after_deletion, add],
         )
-    requests, after = _replacing(change, number, table, add, anchor, scope)
+    requests, after = _replacing(change, number, table, add=add, anchor=anchor, scope=scope)
     if anchor is None:
         return Plan(change, number, requests, after, scope=scope)
     anchoring = new_address(address._replace(ip=anchor), number, change.valid, change.label, scope)
-    return Plan(change, number, requests, after, anchor, (anchoring,), scope)
+    return Plan(change, number, requests, after, anchor=anchor, anchoring=(anchoring,), scope=scope)
 
 
 def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | None:
@@ -205,7 +235,10 @@ def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | 
 def _replacing(
     change: AddAddress, number: int, table: Table, add: Request, anchor: str | None, scope: int
 ) -> tuple[list[Request], int]:
-    """Return `add` with the requests that replace the present address, and how many follow it."""
+    """Return `add` with the requests that replace the present address, and how many follow it.
+
+    In the usual case, there is nothing to replace, and `add` stands alone.
+    """
     address = change.address
     assigned = table.addresses.get(address)
     if assigned and (not assigned.serving or address in table.not_receiving):
@@ -215,14 +248,15 @@ def _replacing(
     old_anchors = [
         old for old in table.anchors(number, address.ip, address.prefix) if old != anchor
     ]
-    # None stands for the address without an anchor, but is also listed for one that is absent.
+    # In `old_anchors`, None stands for the address without an anchor. `Table.anchors` returns it
+    # for an absent address too, so it needs a deletion only if the address is `assigned`.
     if old_anchors and (assigned or any(old_anchors)):
         # To Linux, the same IP with a different anchor is a separate address, so add it first.
-        return [add, *(delete_address(address, number, old) for old in old_anchors)], len(
-            old_anchors
-        )
+        deletions = [delete_address(address, number, old) for old in old_anchors]
+        return [add, *deletions], len(deletions)
     is_primary_single = anchor is None and address.prefix == 32
     if is_primary_single and table.order.is_misplaced(number, address.ip, scope):
+        # A /31 copy keeps the IP answering while the /32 is deleted and added again.
         add_twin, delete_twin = twin(address, number, change.marked)
         return [add_twin, delete_address(address, number), add, delete_twin], 1
     return [add], 0
@@ -243,7 +277,9 @@ def _promoting(
 ) -> list[Request]:
     """Return a request to keep secondaries, such as the host's address, when their primary goes.
 
-    The table alone does not tell, because Linux sends no notification when the sysctl is written.
+    It turns promote_secondaries on, at most once per batch and interface, and only for an IPv4
+    address with a subnet. Both the table and the sysctl must show that it is on already, because
+    Linux sends no notification when the sysctl is written.
     """
     if address.version == 6 or address.prefix == 32 or number in batch:
         return []

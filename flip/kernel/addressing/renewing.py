@@ -3,6 +3,8 @@
 In a *bulk change* of IPv4 /32 addresses, only the first is planned, and its request is copied for
 the rest. A *renewal* sets the lifetimes of the same addresses again and again, so its messages are
 packed once and reused. Whenever an address needs more than that, the caller plans each one.
+
+An *anchor* is an address whose lifetime others share; see `table.AnchorIndex`.
 """
 
 from __future__ import annotations
@@ -121,6 +123,7 @@ class _Packed:
 
     def holds(self, table: Table) -> bool:
         """Return whether the messages are still valid: no change calls for a different plan."""
+        # Searching for lost addresses is costly, so do it only once after each loss.
         if self.losses != table.losses and not table.has_all(self.addresses):
             return False
         self.losses = table.losses
@@ -159,12 +162,14 @@ class BulkRenewer:
             if not isinstance(packed, _Packed) or not packed.holds(self._table):
                 if len(renewal.packed) >= LIFETIMES:
                     renewal.packed.clear()
-                packed = renewal.packed[renewal.valid] = await self._packed(renewal)
-            return packed is not None and await self._repeated(packed.messages, _latest(renewal))
+                packed = renewal.packed[renewal.valid] = await self._pack(renewal)
+            return packed is not None and await self._send_in_time(
+                packed.messages, _latest(renewal)
+            )
         except AddressError:
             return False
 
-    async def _repeated(self, messages: Sequence[bytes], latest: float) -> bool:
+    async def _send_in_time(self, messages: Sequence[bytes], latest: float) -> bool:
         """Send packed messages; return False if any failed or was sent too late.
 
         :param latest: the deadline for sending, in seconds.
@@ -178,7 +183,7 @@ class BulkRenewer:
             sent += len(batch)
         return sent == len(messages)
 
-    async def _packed(self, renewal: Renewal) -> _Packed | None:
+    async def _pack(self, renewal: Renewal) -> _Packed | None:
         """Pack a renewal; return None if any address needs more than a new lifetime."""
         table = self._table
         packed = _Packed(table.revision, table.losses)
@@ -215,6 +220,7 @@ class BulkRenewer:
         return [repeated(request) for plan in plans for request in plan.anchoring or plan.requests]
 
     def _only_renews(self, plan: Plan) -> bool:
+        """Return whether a plan can be repeated: its address is present, and it deletes nothing."""
         removes = any(request.kind == DELETE_ADDRESS for request in plan.requests)
         return not (removes or plan.after) and plan.change.address in self._table.addresses
 

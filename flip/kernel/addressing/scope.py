@@ -17,7 +17,7 @@ def answers_for_host(interface: str) -> bool:
 
 def promotes(interface: str) -> bool:
     """Return whether secondary addresses survive their primary; True if that is unknown."""
-    return any(_setting(name, "promote_secondaries", 1) for name in ("all", interface))
+    return any(_setting(name, "promote_secondaries", unknown=1) for name in ("all", interface))
 
 
 def is_promoting(name: str) -> bool:
@@ -25,7 +25,7 @@ def is_promoting(name: str) -> bool:
 
     The sysctls of an interface that is being deleted or renamed disappear before Linux reports it.
     """
-    return bool(_setting(name, "promote_secondaries", 0))
+    return bool(_setting(name, "promote_secondaries", unknown=0))
 
 
 def lost_ipv6(interface: str) -> bool:
@@ -34,7 +34,7 @@ def lost_ipv6(interface: str) -> bool:
 
 
 def _arp_ignore(name: str) -> int:
-    return _setting(name, "arp_ignore", 0)
+    return _setting(name, "arp_ignore", unknown=0)
 
 
 def _setting(name: str, setting: str, unknown: int) -> int:
@@ -43,7 +43,10 @@ def _setting(name: str, setting: str, unknown: int) -> int:
 
 
 def sysctl(version: int, interface: str, name: str) -> int | None:
-    """Return a setting of an interface, of "all" or of "default"; None if it cannot be read."""
+    """Return a setting of an interface, of "all" or of "default"; None if it cannot be read.
+
+    :param version: the IP version, 4 or 6.
+    """
     try:
         descriptor = os.open(f"{CONF6 if version == 6 else CONF}/{interface}/{name}", os.O_RDONLY)
         try:
@@ -59,4 +62,5 @@ def answers_for_other_interfaces(interface: str) -> bool:
 
     LVS real servers disable this (arp_ignore 1), because they have the service address on `lo`.
     """
+    # 0 answers for every address of this host, and NOT_OF_THE_HOST for all of a wider scope.
     return max(map(_arp_ignore, ("all", interface))) in (0, NOT_OF_THE_HOST)

@@ -7,7 +7,11 @@ all interfaces of its VRF. An interface that has lost its address, as in a netwo
 `PATIENCE` to regain one first, because a connection from a VIP breaks at the next failover. Each IP
 version is judged separately.
 
-A *single* address is a /32 or /128. An interface's `number` is its index.
+`needs_vip` is the decision. `flip.kernel.addressing.order` passes all addresses on to this module,
+and `plans` acts on it, through the scope of an IPv4 VIP or the deprecation of an IPv6 one.
+
+A *single* address is a /32 or /128. An interface's `number` is its index. A *wait* is one period of
+`PATIENCE`; it ends early if the lost address turns out to have been a VIP.
 """
 
 from __future__ import annotations
@@ -27,6 +31,7 @@ PATIENCE = 60.0  # seconds while the link is up; DHCP clients try for about as l
 CUTOVER_LABEL = "cutover"  # of the copy of a VIP that `flip cutover` puts on `lo`
 UNKNOWN = ""  # stands for an address that was lost before this process started
 EVERY_INTERFACE = ""  # in place of a name, in the wait for a shared address
+_LINK_LOCAL_IPV6 = ("fe8", "fe9", "fea", "feb")  # how the addresses in fe80::/10 begin
 
 
 class SourceRule:
@@ -41,12 +46,14 @@ class SourceRule:
         self._links: dict[int, Link] = {}
         # The host's own usable addresses as (IP, prefix length), by interface index and IP version.
         self._own: defaultdict[tuple[int, int], set[tuple[str, int]]] = defaultdict(set)
-        self._shared: dict[tuple[int, int], set[str]] = {}  # a part of `_own`
-        self._numbered: set[tuple[int, int]] = set()  # those that have ever had an address
-        # The lost IPs, by interface name, because a network restart may create the interface again.
+        # The shared IPs among those, under the same keys. No set is empty.
+        self._shared: dict[tuple[int, int], set[str]] = {}
+        self._ever_had_address: set[tuple[int, int]] = set()  # keys of `_own`; never forgotten
+        # The lost IPs of each wait, by interface name and IP version. The index would not do,
+        # because a network restart may create the interface again.
         self._waits: dict[tuple[str, int], set[str]] = {}
         # Whether each single address is usable as a source, by interface index and IP.
-        self._usable: defaultdict[int, dict[str, bool]] = defaultdict(dict)
+        self._usable_singles: defaultdict[int, dict[str, bool]] = defaultdict(dict)
         self._claimed: set[str] = set()  # see `claim`
         self._configured: Collection[str] = ()  # see `expect`
 
@@ -61,7 +68,7 @@ class SourceRule:
 
     def needs_vip(self, number: int, version: int) -> bool:
         """Return whether the VIPs on an interface are the only source that it has."""
-        link = self._carrier(number)
+        link = self._link_or_parent(number)
         if self._timers is None or link is None or leads_nowhere(link):
             return False
         if self._own[number, version] or self._own[link.number, version]:
@@ -79,13 +86,13 @@ class SourceRule:
     def is_vip(self, message: AddressMessage) -> bool:
         """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
         interface, _, label = message.label.partition(":")
-        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]  # the second is that of `ip_up`
+        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]  # see `hooks.linux.up`
         is_expected = message.ip in self._claimed or message.ip in self._configured
         return (
             is_expected
             or message.marked
             or bool(label and label in labels)
-            or message.ip.startswith("127.")
+            or message.ip.startswith("127.")  # an anchor
         )
 
     def expect(self, ips: Collection[str]) -> None:
@@ -97,36 +104,38 @@ class SourceRule:
 
     def prefers(self, number: int, ip: str) -> bool:
         """Return whether an IPv6 /128 must not be deprecated; a link-local one always is."""
-        return not ip.startswith(("fe8", "fe9", "fea", "feb")) and self.needs_vip(number, 6)
+        return not ip.startswith(_LINK_LOCAL_IPV6) and self.needs_vip(number, 6)
 
     def misjudged(self, number: int) -> list[str]:
         """Return flip's IPv6 addresses on an interface whose deprecation has to change."""
         wanted = self.needs_vip(number, 6)
-        singles = self._usable.get(number, {}).items()
+        singles = self._usable_singles.get(number, {}).items()
         return [
             ip for ip, usable in singles if usable != wanted and ":" in ip and ip in self._claimed
         ]
 
     def claim(self, number: int, ip: str) -> None:
         """Treat a single address as flip's, even if it has neither mark nor label."""
-        hidden = ip not in self._claimed and self._usable[number].get(ip) is False
-        if hidden and not self._has_had_address(number, _version(ip)):
-            self._wait(number, UNKNOWN, _version(ip))  # the previous run may have been waiting
+        # A previous run has left this VIP unusable as a source. If no address of the host explains
+        # that, it may have been in a wait, so this run begins one.
+        left_unusable = ip not in self._claimed and self._usable_singles[number].get(ip) is False
+        if left_unusable and not self._has_had_address(number, _version(ip)):
+            self._wait(number, UNKNOWN, _version(ip))
         self._claimed.add(ip)
         self._reclassify(number, ip)
 
     def claim_all(self, number: int, ips: Collection[str]) -> None:
         """Like `claim`, for many IPv4 addresses, of which this host has usually seen none."""
         seen = {ip for ip, _ in self._own[number, 4]}.union(*self._waits.values())
-        usable = self._usable[number]
+        usable = self._usable_singles[number]
         for ip in ips:
-            if ip in seen or ip in usable:
+            if ip in seen or ip in usable:  # for any other, `claim` would only add to `_claimed`
                 self.claim(number, ip)
         self._claimed.update(ips)
 
     def disown(self, number: int, ip: str) -> None:
         """Do not wait for a lost address, because it was a VIP."""
-        link = self._carrier(number) if self._waits else None
+        link = self._link_or_parent(number) if self._waits else None
         if link is None:
             return
         for name in (link.name, EVERY_INTERFACE):
@@ -151,7 +160,7 @@ class SourceRule:
         if message.prefix == (32 if version == 4 else 128):
             if deprecated:
                 usable = False
-            self._usable[message.number][message.ip] = usable
+            self._usable_singles[message.number][message.ip] = usable
             is_single_vip = self.is_vip(message)
         own = self._own[message.number, version]
         if is_single_vip:
@@ -164,7 +173,7 @@ class SourceRule:
         """Record a new address of the host, which is shared if it is on `lo` or a dummy."""
         key = (message.number, version)
         self._own[key].add((message.ip, message.prefix))
-        self._numbered.add(key)
+        self._ever_had_address.add(key)
         link = self._links.get(message.number)
         is_link_local = message.ip.startswith("169.254.")
         if link and leads_nowhere(link) and not (is_link_local or self.is_vip(message)):
@@ -174,7 +183,7 @@ class SourceRule:
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """Forget an address."""
         if prefix == (128 if ":" in ip else 32):
-            self._usable[number].pop(ip, None)
+            self._usable_singles[number].pop(ip, None)
         own = self._own[number, _version(ip)]
         if (ip, prefix) in own:
             own.remove((ip, prefix))
@@ -193,23 +202,24 @@ class SourceRule:
         for version in (4, 6):
             for ip, _ in self._own.pop((number, version), ()):
                 self._lost(number, ip)
-        self._usable.pop(number, None)
+        self._usable_singles.pop(number, None)
         if link := self._links.pop(number, None):
             self._restart_waits(link.name)
 
     def _has_had_address(self, number: int, version: int) -> bool:
         """Return whether the host has had an own address that explains why a VIP is no source."""
-        link = self._carrier(number)
+        link = self._link_or_parent(number)
         if link is None or self.has_shared(link, version):
             return True
-        return not self._numbered.isdisjoint({(number, version), (link.number, version)})
+        return not self._ever_had_address.isdisjoint({(number, version), (link.number, version)})
 
     def _reclassify(self, number: int, ip: str) -> None:
         """Stop taking a VIP for an address of the host."""
         self.disown(number, ip)
         own = self._own[number, _version(ip)]
         single = (ip, 128 if ":" in ip else 32)
-        if self._unshare(number, ip) or single in own:
+        was_shared = self._unshare(number, ip)
+        if was_shared or single in own:
             own.discard(single)
             self._changed()
 
@@ -227,7 +237,7 @@ class SourceRule:
         if self._unshare(number, ip):
             self._start_wait((EVERY_INTERFACE, _version(ip)), {ip})
 
-    def _carrier(self, number: int) -> Link | None:
+    def _link_or_parent(self, number: int) -> Link | None:
         """Return an interface, or the parent of a virtual MAC's, which has the host's address."""
         link = self._links.get(number)
         if link is not None and is_macvlan(link.name):
@@ -235,14 +245,15 @@ class SourceRule:
         return link
 
     def _wait(self, number: int, ip: str, version: int) -> None:
-        if link := self._carrier(number):
+        if link := self._link_or_parent(number):
             self._start_wait((link.name, version), {ip})
 
     def _restart_waits(self, name: str) -> None:
         for key in {(name, 4), (name, 6)} & self._waits.keys():
-            self._start_wait(key, set())
+            self._start_wait(key, lost=set())
 
     def _start_wait(self, key: tuple[str, int], lost: set[str]) -> None:
+        """Start a wait, or restart it with more lost IPs; without a daemon, nothing waits."""
         if self._timers is not None:
             self._waits.setdefault(key, set()).update(lost)
             self._timers.start(PATIENCE, self._expired, key)

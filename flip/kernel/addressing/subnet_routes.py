@@ -12,6 +12,9 @@ address with the flag, Linux does not delete the route together with another add
 An address without the flag is an *owner* of the kernel's route. A VIP that keepalived or an earlier
 flip has added is one, until flip first changes it, which *disowns* it. A *lender* is a static owner
 that is not a VIP.
+
+`plans` asks `SubnetRoutes` for the requests that must surround each change of an address. The
+`batch` that it passes along holds (subnet, IP) for each VIP that the same batch disowns.
 """
 
 from __future__ import annotations
@@ -60,6 +63,8 @@ ADVERTISED = 0x40000  # RTF_ADDRCONF
 EXPIRING = 0x400000  # RTF_EXPIRES
 ROUTES = "/proc/net/ipv6_route"  # netlink does not tell whether a router has advertised a route
 MOST_ROUTES = 20_000  # lines read from it; a router may have a million
+_MOST_CANDIDATES = 20_000  # IPs tried in the search for a free one
+_NO_FLAGS = 0
 
 
 class Subnet(NamedTuple):
@@ -102,9 +107,14 @@ class SubnetRoutes:
         self._now = now
         self._changed = changed
         self._present = present
+        # The owners by IP, as the kernel reports them. A subnet without any has no entry.
         self._owners: dict[Subnet, dict[str, _Owner]] = {}
-        self._vips: dict[Subnet, dict[str, bool]] = {}  # whether each borrows its route
-        self._abandoned: dict[Subnet, int] = {}  # the metric of a route that only VIPs have kept
+        # The VIPs that this process has planned to add and not yet to remove, by IP: True if one
+        # borrows the kernel's route, and False if it has its own.
+        self._vips: dict[Subnet, dict[str, bool]] = {}
+        # The metric of a route whose lender has gone or changed. Linux keeps that route because of
+        # the VIPs, so `removing` cleans it up with the last of them.
+        self._abandoned: dict[Subnet, int] = {}
 
     def clear(self) -> None:
         """Forget the owners, before all addresses are reported again."""
@@ -116,7 +126,8 @@ class SubnetRoutes:
             until = math.inf if message.valid is None else self._now() + message.valid
             static = bool(message.flags & PERMANENT)
             owner = _Owner(message.metric or KERNEL_METRIC, static, until)
-            self._record(subnet, message.ip, None if message.flags & NO_PREFIX_ROUTE else owner)
+            is_owner = not message.flags & NO_PREFIX_ROUTE
+            self._record(subnet, message.ip, owner if is_owner else None)
 
     def remove(self, message: AddressMessage) -> None:
         """Record a deleted address."""
@@ -133,9 +144,9 @@ class SubnetRoutes:
             self._owners[subnet] = owners
         vips = self._vips.get(subnet, ())
         if ip in vips:
-            if owner != old:  # a renewal must disown it first, and only once
+            if owner != old:  # cached renewals must be planned again, with or without `_disowning`
                 self._changed()
-        elif vips and old is not None and old.static and old != owner:
+        elif vips and old is not None and old.static and old != owner:  # a lender changes or goes
             self._abandoned[subnet] = old.metric
             self._changed()
 
@@ -159,7 +170,8 @@ class SubnetRoutes:
         """Plan what must surround adding a VIP, or changing its lifetime.
 
         :param batch: what the earlier plans of this batch do, which the table does not show yet.
-        :param borrow: whether a daemon adds the VIP again once it is `unrouted`.
+        :param borrow: whether the VIP may borrow a route. That needs a daemon, which adds the VIP
+            again once it is `unrouted`. A VIP that has got its own route keeps it.
         """
         subnet = subnet_of(link.number, address.ip, address.prefix)
         if subnet is None:
@@ -176,7 +188,7 @@ class SubnetRoutes:
             before.insert(0, _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, metric, valid))
         elif borrowed is None and self._present(link.number, address.ip):
             # An earlier run has added the VIP, perhaps with a route of its own.
-            after.append(_route(DELETE_ROUTE, 0, subnet, link, metric))
+            after.append(_route(DELETE_ROUTE, _NO_FLAGS, subnet, link, metric))
         return Surrounding(before, after)
 
     def removing(self, address: Address, link: Link, batch: set[Hashable]) -> Surrounding:
@@ -185,12 +197,13 @@ class SubnetRoutes:
         if subnet is None:
             return Surrounding([], [])
         before, after = self._disowning(address, subnet, link, batch)
-        after.append(_route(DELETE_ROUTE, 0, subnet, link, _metric(link, address)))
+        after.append(_route(DELETE_ROUTE, _NO_FLAGS, subnet, link, _metric(link, address)))
         vips = self._vips.get(subnet, {})
-        if vips.pop(address.ip, None) is not None and not vips:
+        was_planned = vips.pop(address.ip, None) is not None
+        if was_planned and not vips:  # the subnet's last VIP
             del self._vips[subnet]
             if (metric := self._abandoned.pop(subnet, None)) is not None:
-                after += self._settling(subnet, link, metric, batch)
+                after += self._end_permanence(subnet, link, metric, batch)
         return Surrounding(before, after)
 
     def _has_lender(self, subnet: Subnet) -> bool:
@@ -206,12 +219,13 @@ class SubnetRoutes:
         if owner is None:
             return Surrounding([], [])
         batch.add((subnet, address.ip))
-        repair = self._settling if owner.static else self._prolonging
+        # The route has this VIP's lifetime, and must get that of the remaining owners.
+        repair = self._end_permanence if owner.static else self._renew_for_owners
         after = repair(subnet, link, owner.metric, batch)
         # Another address with the flag keeps Linux from cleaning up after this one.
         # Search for a free one from the end of the subnet.
         subnet_size = 1 << (128 - subnet.prefix)
-        for host in reversed(range(subnet_size)[-MOST_ROUTES:]):
+        for host in reversed(range(subnet_size)[-_MOST_CANDIDATES:]):
             ip = format_ip(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))
             if not self._present(link.number, ip):
                 add_temporary, delete_temporary = temporary_address(
@@ -220,20 +234,25 @@ class SubnetRoutes:
                 return Surrounding([add_temporary], [delete_temporary, *after])
         return Surrounding([], after)
 
-    def _settling(
+    def _end_permanence(
         self, subnet: Subnet, link: Link, metric: int, batch: set[Hashable]
     ) -> list[Request]:
-        """Give a route that a static address made permanent the lifetime of its other owners."""
+        """Give a route that a static address made permanent the lifetime of its other owners.
+
+        The route is deleted, and added again if any owner remains.
+        """
         until = self._needed_until(subnet, metric, batch)
         if until == math.inf or is_macvlan(link.name):  # a macvlan keeps its route to fe80::/64
             return []
         flags = route_flags(subnet, link.name, metric)
-        if flags is None or flags & (ADVERTISED | EXPIRING):  # the next advertisement renews it
+        if flags is None:  # there is no such route
             return []
-        deletion = _route(DELETE_ROUTE, 0, subnet, link, metric)
-        return [deletion, *self._prolonging(subnet, link, metric, batch)]
+        if flags & (ADVERTISED | EXPIRING):  # the next advertisement renews it
+            return []
+        deletion = _route(DELETE_ROUTE, _NO_FLAGS, subnet, link, metric)
+        return [deletion, *self._renew_for_owners(subnet, link, metric, batch)]
 
-    def _prolonging(
+    def _renew_for_owners(
         self, subnet: Subnet, link: Link, metric: int, batch: set[Hashable]
     ) -> list[Request]:
         """Add the kernel's route for its owners; Linux only updates an existing one's expiry."""
@@ -244,7 +263,10 @@ class SubnetRoutes:
         return [_route(NEW_ROUTE, CREATE, subnet, link, metric, valid)]
 
     def _needed_until(self, subnet: Subnet, metric: int, batch: set[Hashable]) -> float:
-        """Return when the last owner of a route expires, except those that this batch disowns."""
+        """Return when the last owner of a route expires, except those that this batch disowns.
+
+        The result is inf if one never expires, and -inf if none remains.
+        """
         owners = self._owners.get(subnet, {}).items()
         ends = (
             owner.until
@@ -266,7 +288,7 @@ def restore_route(address: Address, link: Link, valid: int | None) -> Request:
     """
     if subnet := subnet_of(link.number, address.ip, address.prefix):
         return _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, _metric(link, address), valid)
-    source = pack(address.ip)
+    source = pack(address.ip)  # the rest is for IPv4, which has no `Subnet`
     host_bits = 32 - address.prefix
     network = (int.from_bytes(source, "big") >> host_bits << host_bits).to_bytes(4, "big")
     numbers = {INTERFACE: link.number, METRIC: LAST_RESORT, TABLE: link.table}
@@ -289,6 +311,7 @@ def route_flags(subnet: Subnet, interface: str, metric: int) -> int | None:
     wanted = [f"{subnet.network:032x}", f"{subnet.prefix:02x}", f"{metric:08x}", interface]
     with suppress(OSError), open(ROUTES, errors="surrogateescape") as file:
         for fields in map(str.split, islice(file, MOST_ROUTES)):
+            # Omitted: the source with its length, the gateway, and two counters.
             network, prefix, _, _, _, route_metric, _, _, flags, *_ = fields
             device = fields[-1]
             if [network, prefix, route_metric, device] == wanted:

@@ -88,9 +88,10 @@ class Table:
         their primary.
     :ivar order_changed: called when addresses may have become misplaced in `order`, or unrouted in
         `subnet_routes`.
-    :ivar not_receiving: addresses that receive no packets, in preparation for their removal.
+    :ivar not_receiving: addresses that receive no packets, in preparation for their removal; see
+        `flip.kernel.connection_reset`.
     :ivar revision: incremented by each change that may alter the plan for an address that stays
-        present. Lifetime changes do not count.
+        present. Lifetime changes do not count. `renewing` caches messages until it changes.
     :ivar losses: incremented for each address that disappears.
     :ivar moved: the interface index of each address whose interface was renamed, keyed under the
         old name, which is the only name that the caller who added the address knows.
@@ -103,7 +104,7 @@ class Table:
         self._touched = touched
         self._addresses: dict[Address, Assigned] = {}
         self._links: dict[str, Link] = {}
-        self._names: dict[int, str] = {}
+        self._names: dict[int, str] = {}  # the name of each of `_links`, by index
         self._orphans: dict[int, Content] = {}  # addresses of interfaces that are not known yet
         self.addresses: Mapping[Address, Assigned] = MappingProxyType(self._addresses)
         self.links: Mapping[str, Link] = MappingProxyType(self._links)
@@ -116,7 +117,8 @@ class Table:
         self.anchor_index = AnchorIndex()
         self.revision = 0
         self.losses = 0
-        self._places: dict[str, tuple[Address, ...]] = {}  # by IP address; usually one each
+        # The keys of `_addresses` by IP, usually one each. Only `_set` and `_drop` change the two.
+        self._places: dict[str, tuple[Address, ...]] = {}
 
     def _reordered(self) -> None:
         self.revision += 1
@@ -158,7 +160,7 @@ class Table:
         self._links[name] = self._link(name, message, self._links.get(name))
         self.order.sources.update_link(self._links[name])
         self._touched(name)
-        if message.promotes:
+        if message.promotes:  # None if the message does not say
             self.unpromoted.discard(message.number)
         elif message.promotes is not None:
             self.unpromoted.add(message.number)
@@ -182,7 +184,7 @@ class Table:
         serving = not (detecting or message.flags & DETECTION_FAILED)
         label = message.label.partition(":")[2] or None  # the default label is the interface name
         if message.prefix == 32 and (message.anchor or self.anchor_index):
-            self._record_anchor(message)
+            self._record_anchor(message)  # before `assign`, to see whether the address is new
         self.assign(
             message.number,
             message.ip,
@@ -199,7 +201,7 @@ class Table:
         self.subnet_routes.remove(message)
         anchors = self.anchors(message.number, message.ip, message.prefix)
         if others := tuple(anchor for anchor in anchors if anchor != message.anchor):
-            if message.anchor is None:
+            if message.anchor is None:  # only the address without an anchor has a position
                 self.order.remove(message.number, message.ip, message.prefix)
             if others != anchors:
                 self.revision += 1
@@ -252,7 +254,7 @@ class Table:
         """Remove an address from the table."""
         self.order.remove(number, ip, prefix)
         if prefix == 32:
-            self.anchor_index.note(number, ip, ())
+            self.anchor_index.note(number, ip, anchors=())
         name = self._names.get(number)
         if name is None:
             self._orphans.get(number, {}).pop((ip, prefix), None)

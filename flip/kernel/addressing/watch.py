@@ -77,8 +77,8 @@ class KernelWatch:
         self.reconfigured: Callable[[int], None] = lambda number: None
         self._reader: NetlinkReader | None = None
         self._replay: list[Callable[[], None]] | None = None  # changes to replay after a dump
-        self._stale = False  # notifications were lost
-        self._dumping = False
+        self._stale = False  # notifications were lost since the last dump began
+        self._dumping = False  # `open` or `_resync` is running, and dumps until not `_stale`
 
     @property
     def in_sync(self) -> bool:
@@ -100,7 +100,7 @@ class KernelWatch:
         self._dumping = self._stale = True
         try:
             while self._stale:
-                await self._list()
+                await self._dump()
         finally:
             self._dumping = False
 
@@ -137,7 +137,7 @@ class KernelWatch:
             while self._stale and self._reader:
                 _log.warn("netlink notifications were lost; listing all addresses again")
                 try:
-                    await self._list()
+                    await self._dump()
                 except AddressError as error:
                     self._stale = True
                     _log.error(
@@ -149,7 +149,7 @@ class KernelWatch:
         finally:
             self._dumping = False
 
-    async def _list(self) -> None:
+    async def _dump(self) -> None:
         """Replace the table with a dump, without losing the changes that happen meanwhile."""
         # After an overflow, the kernel drops notifications until the queue is empty. The queued
         # ones predate the dump, and replaying them on top of it would resurrect deleted addresses.
@@ -220,7 +220,8 @@ class ChangeNotifier:
         self._reported_addresses: set[Address] = set()
         self._reported_links: dict[str, Link] = {}
         self._touched: dict[Address | str, None] = {}  # in notification order
-        self._notifying = self._open = False
+        self._notifying = False  # `_notify` is scheduled or running
+        self._open = False
 
     def observe(self, observer: AddressObserver) -> None:
         """Register an observer."""

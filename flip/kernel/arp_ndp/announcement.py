@@ -63,9 +63,9 @@ class Gateways:
         """
         now = self._now()
         key = (interface, version)
-        read_at, gateways, is_router = self._known.get(key, (-math.inf, [], False))
+        read_at, gateways, is_router = self._known.get(key, (-math.inf, [], False))  # never read
         if now - read_at >= MOMENT:
-            if version == 4 and link is not None and link.table:
+            if version == 4 and link is not None and link.table:  # it is in a VRF
                 gateways = _in_vrf(link)
                 is_router = False
             elif version == 4:
@@ -86,6 +86,7 @@ def announcement(
 ) -> Iterator[Frame]:
     """Yield the announcement frames, kind by kind, for addresses on links with neighbours.
 
+    :param known: the cache of gateways.
     :raises AddressError: an address is invalid.
     """
     places: dict[tuple[str, int], list[bytes]] = {}  # packed IPs, by interface and IP version
@@ -116,7 +117,7 @@ def _frames(
     """Return one kind of announcement for addresses of one IP version on one link."""
     mac = link.mac
     broadcast = link.broadcast
-    if kind is AnnouncementKind.QUESTION:
+    if kind is AnnouncementKind.QUESTION:  # a request from each address to each gateway
         ask = frames.request_to if version == 4 else frames.solicitation_to
         return (ask(mac, ip, gateway, broadcast) for ip in packed_ips for gateway in gateways)
     if version == 6:
@@ -150,7 +151,7 @@ def _in_vrf(link: Link) -> list[bytes]:
     wanted = {TABLE: NUMBER.pack(link.table), INTERFACE: NUMBER.pack(link.number)}
     try:
         with closing(HostSockets().netlink(0)) as sock:
-            sock.send(frame(route_dump(family=socket.AF_INET, table=link.table), 1))
+            sock.send(frame(route_dump(family=socket.AF_INET, table=link.table), sequence=1))
             gateways = [
                 bytes(route[GATEWAY])
                 for route in islice(_routes(sock), ROUTES)

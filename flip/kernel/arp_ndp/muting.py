@@ -143,6 +143,8 @@ class Muting:
     ) -> None:
         """Replace the tables in one transaction.
 
+        :param entirely: the addresses that the kernel must neither answer for nor ask from.
+        :param requests: those that it may answer for, but must not ask from.
         :param seconds: the time after which the addresses expire; 0 for never.
         :raises AddressError: the kernel refuses. Nothing is muted then, rather than too much.
         """
@@ -152,7 +154,7 @@ class Muting:
             sock = self._sock
             port = sock.getsockname()[0]  # unique in this network namespace
             name = f"flip-{port}"
-            marker = HEADER.pack(0, NFTABLES)
+            marker = HEADER.pack(socket.AF_UNSPEC, NFTABLES)
             changes = _transaction(name, entirely, requests, self._links, seconds)
             batch = [Request(BEGIN, 0, marker), *changes, Request(END, 0, marker)]
             sock.send(b"".join(frame(request, sequence) for sequence, request in enumerate(batch)))
@@ -215,7 +217,7 @@ def _transaction(
     links: Mapping[str, Link],
     seconds: float,
 ) -> list[Request]:
-    """Return the requests that replace both tables; see `Kernel.mute` for the two collections.
+    """Return the requests that replace both tables; see `Muting.replace` for the arguments.
 
     Each rule loads some fields of an outgoing packet, and drops it if they form a key of its set.
     """
@@ -252,6 +254,7 @@ def _transaction(
     source = _icmpv6(frames.NEIGHBOUR_SOLICITATION) + interface + _load(_IPV6_SOURCE, SECOND)
     inet.drop("answers", INDEX_AND_IPV6, target, ipv6_keys(entirely))
     inet.drop("requests", INDEX_AND_IPV6, source, ipv6_keys([*entirely, *requests]))
+    # A macvlan with a muted address sends nothing, or switches would learn its MAC from it.
     macvlans = filter(is_macvlan, {vip.interface for vip in entirely} & links.keys())
     inet.drop("macvlans", INDEX, interface, list(map(index, macvlans)))
     return arp.requests + inet.requests

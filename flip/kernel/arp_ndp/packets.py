@@ -15,8 +15,8 @@ from flip.kernel.sockets import FrameSockets, Sock, socket_error
 
 PAUSE = 0.005  # seconds between retries on a full queue
 LIMIT = 1.0  # seconds that one frame may wait for room in the queue
-FULL = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM}
-GONE = {errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.ENETUNREACH}
+FULL = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM}  # the transmit queue is full
+GONE = {errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.ENETUNREACH}  # down or missing
 
 
 class Packets:
@@ -28,7 +28,7 @@ class Packets:
         self._sockets: FrameSockets | None = None
 
     def open(self, sock: Sock, opened: Callable[[], Sock]) -> None:
-        """Start sending on `sock`; see `FrameSockets` for `opened`."""
+        """Start sending on `sock`; `opened` opens the socket for InfiniBand, on first use."""
         self._sockets = FrameSockets(sock, opened)
 
     def close(self) -> None:
@@ -45,13 +45,13 @@ class Packets:
         """
         failed: dict[str, AddressError] = {}
         for frame in frames:
-            interface = frame[0]
+            interface, _ = frame
             if interface in failed:
                 continue
             if self._pace.exhausted:
                 await self._pace.checkpoint()
             try:
-                if not self._sent(frame):
+                if not self._try_send(frame):
                     await self._send_later(frame)
             except AddressError as error:
                 failed[interface] = error
@@ -63,7 +63,7 @@ class Packets:
         deadline = self._reactor.seconds() + LIMIT
         while True:
             await deferLater(self._reactor, PAUSE)
-            if self._sent(frame):
+            if self._try_send(frame):
                 return
             if self._reactor.seconds() >= deadline:
                 raise AddressError(
@@ -71,8 +71,8 @@ class Packets:
                     errno.ENOBUFS,
                 )
 
-    def _sent(self, frame: Frame) -> bool:
-        """Try to send a frame; return False if the queue is full."""
+    def _try_send(self, frame: Frame) -> bool:
+        """Try to send a frame; return False to retry. A frame for a `GONE` interface is dropped."""
         if self._sockets is None:
             raise AddressError("Packet not sent: this node is not started or is stopping.")
         try:

@@ -3,6 +3,9 @@
 IPv4 uses an ARP probe with an all-zero sender address (RFC 5227, 2.1.1). IPv6 uses a neighbour
 solicitation from the unspecified address (RFC 4862, 5.4.2). Neither changes the neighbours' caches,
 and any host that has the address replies. Given a source, a probe is an ordinary request instead.
+
+A neighbour *claims* an address with any ARP frame from it, or with an advertisement for it. The two
+readers at the end pass what they receive to `PendingProbes`, which matches it with the probes.
 """
 
 from __future__ import annotations
@@ -51,9 +54,8 @@ def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
         return address.interface, request(mac, pack(source), target)
     if address.version == 4:
         return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), target)
-    body = (
-        struct.pack("!BBHI", frames.NEIGHBOUR_SOLICITATION, 0, 0, 0) + target
-    )  # see ADVERTISEMENT
+    # A solicitation has the layout of an advertisement. Code, checksum and flags are 0.
+    body = ADVERTISEMENT.pack(frames.NEIGHBOUR_SOLICITATION, 0, 0, 0, target)
     destination = frames.SOLICITED_NODE + target[-3:]
     return address.interface, frames.discovery(mac, bytes(16), destination, body)
 
@@ -114,19 +116,23 @@ class PendingProbes:
     :param limit: the probe timeout in seconds.
     :ivar ranges: the watched IPv4 addresses; see `covering`.
     :ivar watches_ipv6: whether any IPv6 address is watched.
-    :ivar requested: see `hear_requests`.
-    :ivar token_heard: see `hear_tokens`.
+    :ivar requested: called with the interface, MAC and packed target of each neighbour's request.
+    :ivar token_heard: called with the interface, IP and token of each frame that has a token.
+    :ivar listen: one function per reader, which sets its socket filter from the fields above. Its
+        argument says whether any probe is pending.
+    :ivar catch_up: one function per reader, which reads frames and returns whether none is left.
     """
 
     def __init__(self, reactor: Any, links: Mapping[str, Link], limit: float) -> None:
         self._reactor = reactor
         self._links = links
         self._limit = limit
-        self._waiting: dict[_Place, list[Deferred[str | None]]] = {}
-        self._asked: deque[tuple[float, _Place, Deferred[str | None]]] = deque()  # by deadline
+        self._waiting: dict[_Place, list[Deferred[str | None]]] = {}  # the unanswered probes
+        # The probes that have been sent, earliest deadline first. Answered ones stay until then.
+        self._deadlines: deque[tuple[float, _Place, Deferred[str | None]]] = deque()
         self._timers = Timers(reactor)
-        self.listen: list[Callable[[bool], None]] = []  # called with whether any probe is pending
-        self.catch_up: list[Callable[[], bool]] = []  # read frames; return whether none is left
+        self.listen: list[Callable[[bool], None]] = []
+        self.catch_up: list[Callable[[], bool]] = []
         self._postponed = 0  # iterations for which unread frames have delayed the timeouts
         self.ranges: list[tuple[int, int]] = []
         self.watches_ipv6 = False
@@ -167,7 +173,7 @@ class PendingProbes:
         key = address.interface, pack(address.ip), replies
         answered: Deferred[str | None] = Deferred(lambda _: self._forget(key, answered))
         if not self._waiting:
-            self._listen(True)
+            self._listen(listening=True)
         self._waiting.setdefault(key, []).append(answered)
         if sent is None:
             sent = succeed(None)
@@ -175,7 +181,7 @@ class PendingProbes:
         return answered
 
     def _start_timeout(self, _: None, key: _Place, answered: Deferred[str | None]) -> None:
-        self._asked.append((self._reactor.seconds() + self._limit, key, answered))
+        self._deadlines.append((self._reactor.seconds() + self._limit, key, answered))
         self._timers.ensure(self._limit, self._expire)
 
     def hear(self, interface: str, mac: bytes, ip: bytes, *, reply: bool = False) -> None:
@@ -187,7 +193,7 @@ class PendingProbes:
         :param reply: whether the claim is a reply to this host.
         """
         own_links = [link.name for link in self._links.values() if link.mac == mac]
-        if not all(map(is_macvlan, own_links)):
+        if not all(map(is_macvlan, own_links)):  # it is a real MAC of this host
             return
         if interface in own_links:
             interface = parent_of(interface, self._links)
@@ -203,7 +209,7 @@ class PendingProbes:
         """Complete all probes with None; the caller closes the readers next."""
         for key, waiting in list(self._waiting.items()):
             self._end(key, waiting, None)
-        self._asked.clear()
+        self._deadlines.clear()
         self._timers.clear()
         self.listen.clear()
         self.catch_up.clear()
@@ -218,12 +224,12 @@ class PendingProbes:
             return
         if all(emptied):
             self._postponed = 0
-        while self._asked:
-            deadline, key, answered = self._asked[0]
+        while self._deadlines:
+            deadline, key, answered = self._deadlines[0]
             if deadline > now:
                 self._timers.by(deadline, self._expire)
                 return
-            self._asked.popleft()
+            self._deadlines.popleft()
             if not answered.called:
                 self._forget(key, answered)
                 answered.callback(None)
@@ -239,7 +245,7 @@ class PendingProbes:
         if not waiting:
             del self._waiting[key]
             if not self._waiting:
-                self._listen(False)
+                self._listen(listening=False)
 
     def _listen(self, listening: bool) -> None:
         for listen in self.listen:
@@ -285,14 +291,14 @@ class ArpReader(_ReplyReader):
             listen_to_arp(sock, listening, asked.ranges, probes=probes, tokens=with_tokens)
 
         asked.listen.append(listen)
-        listen(False)
+        listen(listening=False)
         super().__init__(reactor, sock, asked)
 
     def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
         if len(data) < ARP.size:
             return
-        interface = sender[0]
-        *_, operation, mac, _, _, target = ARP.unpack_from(data)
+        interface = sender[0]  # the address of a packet socket begins with the interface name
+        *_, operation, mac, _sender_ip, _target_mac, target = ARP.unpack_from(data)
         broadcast = data.startswith(frames.BROADCAST)
         claim = read_arp(data)
         if claim is not None:
@@ -322,18 +328,18 @@ class AdvertisementReader(_ReplyReader):
             listen_to_advertisements(sock, listening or asked.watches_ipv6, solicitations=requests)
 
         asked.listen.append(listen)
-        listen(False)
+        listen(listening=False)
         super().__init__(reactor, sock, asked)
 
     def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
         control_messages = {kind: value for _, kind, value in ancillary}
         packet_info = control_messages.get(PACKET_INFO, b"")
-        interface = (
-            self._names(PLACE.unpack(packet_info)[0]) if len(packet_info) == PLACE.size else None
-        )
-        if interface is None or control_messages.get(HOP_LIMIT) != struct.pack(
-            "=i", LINK_LOCAL_HOPS
-        ):
+        if len(packet_info) != PLACE.size:
+            return
+        (number,) = PLACE.unpack(packet_info)
+        interface = self._names(number)
+        is_from_neighbour = control_messages.get(HOP_LIMIT) == struct.pack("=i", LINK_LOCAL_HOPS)
+        if interface is None or not is_from_neighbour:
             return
         if claim := read_advertisement(data):
             _, _, _, flags, _ = ADVERTISEMENT.unpack_from(data)

@@ -15,10 +15,11 @@ from flip.kernel.interface import Address, Assigned, Link
 from flip.kernel.netlink.rtnetlink import pack
 
 MAGIC = b"flip"
-TOKEN_SIZE = 18
+TOKEN_SIZE = 18  # bytes; with the 6 of `_OPTION`, it fills an option of 24
 ARP_END = 42  # the offset of `MAGIC` in an ARP frame
 _OPTION = bytes((253, 3)) + MAGIC  # its type, and its length in units of 8 bytes
-_DISCOVERY = struct.Struct("!B3xI16s BB6s")  # kind, flags, target; the link-layer address option
+# ICMPv6 type, flags and target; then the link-layer address option: type, length (1 unit), MAC.
+_DISCOVERY = struct.Struct("!B3xI16s BB6s")
 
 
 def arp_frame(mac: bytes, ip: bytes, token: bytes, *, claim: bool) -> bytes:

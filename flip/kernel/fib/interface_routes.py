@@ -47,7 +47,7 @@ class InterfaceRoutes:
         """Dump the routes through an interface, up to the first useful one; see `_destination`."""
         family = socket.AF_INET if version == 4 else socket.AF_INET6
         with closing(self._sockets.netlink(0)) as sock:
-            sock.send(frame(route_dump(family=family, interface=number), 1))
+            sock.send(frame(route_dump(family=family, interface=number), sequence=1))
             while True:
                 for message in split(memoryview(sock.recv(LARGEST))):
                     if message.kind in (DONE, ERROR):
@@ -60,7 +60,7 @@ class InterfaceRoutes:
 
 def _destination(message: Message) -> str | None:
     """Return an address that a route leads to, or None if the route is of no use for clients."""
-    family, prefix, *_, protocol, _, kind, _ = ROUTE_HEADER.unpack_from(message.payload)
+    family, prefix, *_, protocol, _scope, kind, _flags = ROUTE_HEADER.unpack_from(message.payload)
     to_own_address = protocol == KERNEL and prefix == 128
     if kind != UNICAST or to_own_address:
         return None

@@ -3,6 +3,8 @@
 Linux evaluates the entries of one `slot` in list order. It can insert a route at either end of the
 list, and a rule only at the back. A deletion removes the first match, and treats an omitted
 attribute as a wildcard, so it can hit an entry in front of the intended one.
+
+Each change is a `Reroute`: `there=True` adds an entry, at the back if `last`, and False deletes it.
 """
 
 from __future__ import annotations
@@ -24,7 +26,9 @@ def installed_as(entry: Entry, state: RoutingState) -> tuple[Entry, ...]:
     """Return the kernel entries that put a configured entry into effect.
 
     An IPv4 route without a metric has to override the host's route of metric 0 without blocking
-    it. Routes to both halves of the destination do that, because the longer prefix wins.
+    it. Routes to both halves of the destination do that, because the longer prefix wins. If the
+    halves cannot be used (see `RoutingState`), the route goes in front of the host's at metric 0.
+    A route that is not *contested*, because the host has no such route, needs neither.
     """
     if isinstance(entry, Rule) or entry.metric:
         return (entry,)
@@ -111,11 +115,12 @@ def _arrange_routes(installed: list[Entry], wanted: list[Entry]) -> list[Reroute
     front = wanted[:first]
     back = wanted[first + kept :]
     # At metric 0 the host has a route too, and an appended one would end up behind it.
-    if not kept or any(isinstance(route, Route) and not route.metric for route in back):
+    appends_at_metric_0 = any(isinstance(route, Route) and not route.metric for route in back)
+    if not kept or appends_at_metric_0:  # rebuild the whole slot from the front
         surplus = installed
         front = wanted
         back = []
-    return [
+    return [  # each insertion at the front goes before the previous one, hence `reversed`
         *(Reroute(route, there=False) for route in surplus),
         *(Reroute(route, there=True) for route in reversed(front)),
         *(Reroute(route, there=True, last=True) for route in back),
@@ -142,6 +147,7 @@ def _undisturbed(installed: Sequence[Entry], places: list[int], surplus: list[in
     last_deleted = {installed[position]: position for position in surplus}
 
     def is_safe(position: int) -> bool:
+        """Return whether no entry behind this one is deleted by a request that matches it too."""
         return all(
             last_deleted.get(deleted, position) <= position
             for deleted in _matched_by(installed[position])

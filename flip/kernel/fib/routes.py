@@ -1,6 +1,7 @@
 """Reads and changes routes and rules over netlink.
 
-Each is marked with flip's `PROTOCOL`, and only entries with that mark are listed or deleted.
+Each is marked with flip's `PROTOCOL`, and only entries with that mark are listed or deleted. Before
+Linux 4.17, rules cannot have a mark, so every rule is listed as if it were flip's.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from ipaddress import ip_network
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from twisted.internet.defer import Deferred
 
@@ -40,6 +41,7 @@ from flip.kernel.netlink.route_messages import (
     UNICAST,
     route_attributes,
     route_dump,
+    route_header,
     route_payload,
 )
 from flip.kernel.netlink.rtnetlink import (
@@ -68,7 +70,9 @@ GROUPS = 0x40 | 0x400 | 0x80 | 0x40000
 METRICS = 8  # RTA_METRICS, which nests the next two
 LOCKED = 1  # RTAX_LOCK, with one bit for each locked metric
 MTU = 2  # RTAX_MTU
-# Attributes of rules.
+# Attributes of rules. `DESTINATION` and `TABLE` are the same as for routes.
+_RULE_PRIORITY = METRIC  # FRA_PRIORITY
+_RULE_PROTOCOL = ORIGIN  # FRA_PROTOCOL
 SOURCE_NETWORK = 2  # FRA_SRC
 INPUT = 3  # FRA_IIFNAME
 FWMARK = 10
@@ -80,6 +84,7 @@ UNSET = 0xFFFFFFFF  # the default of SUPPRESS_PREFIX
 KINDS = {FORWARDS: UNICAST, "blackhole": BLACKHOLE, "unreachable": 7, "prohibit": 8}
 KIND_NAMES = {number: name for name, number in KINDS.items()}
 MARK = bytes((PROTOCOL,))
+# The errors with which a deletion says that there is nothing to delete.
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
 
 T = TypeVar("T")
@@ -89,8 +94,9 @@ class LinuxRouting:
     """The Linux implementation of `flip.kernel.fib.routing.Routing`.
 
     :param links: the interfaces by name.
-    :param removed: called when a route or rule was removed or added. Linux does not report every
-        route that disappears with an address or an interface.
+    :param removed: despite its name, called for every change of a route or rule, and when
+        notifications were lost. Linux does not report every route that disappears with an address
+        or an interface.
     :raises AddressError: the notification socket cannot be opened.
     """
 
@@ -110,7 +116,7 @@ class LinuxRouting:
         except OSError as error:
             raise socket_error("Cannot subscribe to route notifications", error) from error
         self._reader = NetlinkReader(
-            reactor, sock, TimeSlicer(reactor), lambda datagram: removed(), removed
+            reactor, sock, TimeSlicer(reactor), received=lambda datagram: removed(), lost=removed
         )
 
     def read(self, routes: Sequence[Route]) -> Deferred[RoutingState]:
@@ -120,13 +126,13 @@ class LinuxRouting:
     async def _read(self, routes: Sequence[Route]) -> RoutingState:
         names = {link.number: name for name, link in self._links.items()}
         installed = await self._list(GET_ROUTE, PROTOCOL, partial(_read_route, names))
-        rules = await self._list(GET_RULE, 0, _read_rule)
+        rules = await self._list(GET_RULE, protocol=0, read=_read_rule)  # those of any origin
         probes = await self._exchange.execute_all([_probe(route) for route in routes])
         probed = zip(routes, probes, strict=True)
         return RoutingState(
-            installed=[*installed, *(rule for rule, _ in rules if rule is not None)],
+            installed=[*installed, *(rule.own for rule in rules if rule.own is not None)],
             contested={route for route, probe in probed if probe.errno == errno.EEXIST},
-            suppresses_prefixes=any(suppresses for _, suppresses in rules),
+            suppresses_prefixes=any(rule.suppresses_prefixes for rule in rules),
         )
 
     async def _list(self, kind: int, protocol: int, read: Callable[[Message], T | None]) -> list[T]:
@@ -159,7 +165,8 @@ class LinuxRouting:
         self._reader.close()
 
     def _request(self, change: Reroute) -> Request:
-        entry, add, last = change
+        entry = change.what
+        add = change.there  # whether the entry is to be there afterwards
         if isinstance(entry, Rule):
             # With EXCLUSIVE, Linux would take a narrower rule for a duplicate.
             flags = ACK | CREATE if add else ACK
@@ -170,7 +177,7 @@ class LinuxRouting:
             return Request(DELETE_ROUTE, ACK, payload)
         if entry.version == 6:
             position = EXCLUSIVE  # or Linux would merge both routes into one multipath route
-        elif last:
+        elif change.last:
             position = APPEND
         else:
             position = 0  # in front of the routes with the same metric
@@ -180,7 +187,8 @@ class LinuxRouting:
 def _probe(route: Route) -> Request:
     """Return a request that changes nothing, and fails with EEXIST if metric 0 is taken.
 
-    Listing the host's routes would take seconds on a router with a full table.
+    Without the flag CREATE, the kernel only looks for a route to the same destination and with the
+    same metric. Listing the host's routes would take seconds on a router with a full table.
     """
     ip, _, length = route.to.partition("/")
     numbers = {TABLE: route.table}
@@ -218,7 +226,7 @@ class _Fields:
 
 def _read_route(names: Mapping[int, str], message: Message) -> Route | None:
     """Parse a dump entry; return None unless it is one of flip's routes."""
-    family, length, _, _, table, protocol, scope, kind, flags = unpack(
+    family, length, _source_length, _tos, table, protocol, scope, kind, flags = unpack(
         ROUTE_HEADER, message.payload
     )
     if family not in FAMILIES or protocol != PROTOCOL or kind not in KIND_NAMES:
@@ -240,9 +248,16 @@ def _read_route(names: Mapping[int, str], message: Message) -> Route | None:
     ).normalized()
 
 
-def _read_rule(message: Message) -> tuple[Rule | None, bool] | None:
-    """Return the rule if it is flip's, and whether it suppresses short prefixes."""
-    family, to_length, source_length, _, table, _, _, action, _ = unpack(
+class _ListedRule(NamedTuple):
+    """What matters about one of the host's rules."""
+
+    own: Rule | None  # the rule, if it is flip's
+    suppresses_prefixes: bool  # whether it has `suppress_prefixlength`
+
+
+def _read_rule(message: Message) -> _ListedRule | None:
+    """Parse a dump entry; return None for a family or an action that flip does not use."""
+    family, to_length, source_length, _tos, table, _, _, action, _flags = unpack(
         ROUTE_HEADER, message.payload
     )
     if family not in FAMILIES or action not in KIND_NAMES:
@@ -252,27 +267,31 @@ def _read_rule(message: Message) -> tuple[Rule | None, bool] | None:
         source=fields.network(SOURCE_NETWORK, source_length),
         to=fields.network(DESTINATION, to_length),
         table=fields.number(TABLE, table),
-        priority=fields.number(METRIC),
+        priority=fields.number(_RULE_PRIORITY),
         kind=KIND_NAMES[action],
         fwmark=fields.number(FWMARK),
         fwmask=fields.number(FWMASK),
         iif=fields.name(INPUT),
         oif=fields.name(OUTPUT),
     )
-    ours = fields.by_kind.get(ORIGIN, MARK) == MARK  # rules have no mark before Linux 4.17
+    ours = fields.by_kind.get(_RULE_PROTOCOL, MARK) == MARK  # rules have no mark before Linux 4.17
     own_rule = rule.normalized() if ours else None
     suppresses = fields.number(SUPPRESS_PREFIX, UNSET) != UNSET
-    return own_rule, suppresses
+    return _ListedRule(own_rule, suppresses)
 
 
 def _route(route: Route, number: int) -> bytes:
     """Encode a route through the interface with this index; 0 stands for none."""
     to = ip_network(route.to)
     scope = route.default_scope if route.scope is None else route.scope
-    header = ROUTE_HEADER.pack(
-        family_of(to.version), to.prefixlen, 0, 0, 0, PROTOCOL,
-        scope, KINDS[route.kind], ON_LINK if route.onlink else 0,
-    )  # fmt: skip
+    header = route_header(
+        family_of(to.version),
+        prefix=to.prefixlen,
+        protocol=PROTOCOL,
+        scope=scope,
+        kind=KINDS[route.kind],
+        flags=ON_LINK if route.onlink else 0,
+    )
     lock = attribute(LOCKED, NUMBER.pack(1 << MTU)) if route.mtu_locked else b""
     return header + b"".join(
         (
@@ -291,15 +310,19 @@ def _rule(rule: Rule) -> bytes:
     """Encode a rule. The header's table field has only 8 bits, so an attribute gives the table."""
     source = None if rule.source is None else ip_network(rule.source)
     to = None if rule.to is None else ip_network(rule.to)
-    lengths = (0 if network is None else network.prefixlen for network in (to, source))
-    header = ROUTE_HEADER.pack(family_of(rule.version), *lengths, 0, 0, 0, 0, KINDS[rule.kind], 0)
+    header = route_header(
+        family_of(rule.version),
+        prefix=0 if to is None else to.prefixlen,
+        source_prefix=0 if source is None else source.prefixlen,
+        kind=KINDS[rule.kind],
+    )
     return header + b"".join(
         (
             attribute(DESTINATION, to.network_address.packed) if to else b"",
             attribute(SOURCE_NETWORK, source.network_address.packed) if source else b"",
             attribute(TABLE, NUMBER.pack(rule.table)),
-            attribute(METRIC, NUMBER.pack(rule.priority)),
-            attribute(ORIGIN, MARK),
+            attribute(_RULE_PRIORITY, NUMBER.pack(rule.priority)),
+            attribute(_RULE_PROTOCOL, MARK),
             attribute(FWMARK, NUMBER.pack(rule.fwmark)) if rule.fwmark else b"",
             attribute(FWMASK, NUMBER.pack(rule.fwmask)) if rule.fwmask else b"",
             attribute(INPUT, os.fsencode(rule.iif) + b"\0") if rule.iif else b"",
@@ -314,6 +337,7 @@ def _result(change: Reroute, result: RequestResult) -> bool | AddressError:
         return True
     if result.errno == errno.EEXIST:
         return AddressError("a different route has the same metric", errno.EEXIST)
-    if result.errno in ABSENT and not change.there:
+    is_deletion = not change.there
+    if is_deletion and result.errno in ABSENT:
         return False
     return AddressError(str(result), result.errno)

@@ -53,7 +53,8 @@ class DamageCheck:
         self._since: dict[tuple[int, str], float] = {}
         self._missing: list[str] = []  # the missing routes, as of the last listing
         self._next_listing = table.now() + GRACE
-        self._replaced = -math.inf  # the last replacement, unless it has been intact since
+        # The time of the last replacement; -inf if there was none, or it has been intact since.
+        self._replaced = -math.inf
 
     async def damage(self, link: Link, parent: Link, vips: Collection[Address]) -> str | None:
         """Return why the caller must replace the macvlan now, or None.
@@ -70,13 +71,14 @@ class DamageCheck:
             route_damage = self._missing
             if not link_damage and not route_damage:
                 self._replaced = -math.inf
+        # Damage that is no longer seen is forgotten, so that its `GRACE` starts afresh.
         keys = ((link.number, damage) for damage in (*link_damage, *self._missing))
         self._since = {key: self._since.get(key, now) for key in keys}
         for damage in link_damage + route_damage:
             has_lasted = now >= self._since[link.number, damage] + GRACE
             if has_lasted and now >= self._replaced + AGAIN:
                 self._replaced = now
-                self._missing = []
+                self._missing = []  # the replacement gets a new listing
                 self._next_listing = now + GRACE
                 return damage
         return None
@@ -129,7 +131,7 @@ def routes_of(address: Address) -> Iterator[Route]:
     yield LOCAL, packed, bits
     host_bits = bits - address.prefix
     network = int.from_bytes(packed, "big") >> host_bits << host_bits
-    if host_bits and network:
+    if host_bits and network:  # none for a single address, or for a network of all zeros
         yield UNICAST, network.to_bytes(len(packed), "big"), address.prefix
 
 
@@ -147,7 +149,7 @@ def _of_link(link: Link, parent: Link) -> Iterator[str]:
 
 def _read(number: int, message: Message) -> Route | None:
     """Parse a dump entry; return None unless the route leads through this interface."""
-    _, prefix, *_, kind, _ = unpack(ROUTE_HEADER, message.payload)
+    _family, prefix, *_, kind, _flags = unpack(ROUTE_HEADER, message.payload)
     fields = route_attributes(message)
     if bytes(fields.get(INTERFACE, b"")) != NUMBER.pack(number):
         return None

@@ -98,11 +98,11 @@ class MacvlanDeleter:
 
     def _delete(self, link: Link | None) -> str | None:
         """Block until a macvlan is deleted; return the error, if any."""
-        if link is None or link.lower is None:
+        if link is None or link.lower is None:  # gone, or not a macvlan
             return None
         try:
             with closing(self._opened()) as sock:  # the kernel replies before `send` returns
-                sock.send(frame(requests.delete(link.number), 1))
+                sock.send(frame(requests.delete(link.number), sequence=1))
                 reply = next(split(memoryview(sock.recv(LARGEST))))
                 result = read_result(reply)
         except OSError as error:

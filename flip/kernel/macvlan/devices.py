@@ -2,6 +2,9 @@
 
 In between, it keeps the settings that `flip.kernel.host_settings` prescribes, and deletes one
 that is damaged, so that it is created again with its addresses.
+
+A `Macvlan` describes what is wanted, and a `Link` what exists. A link is a macvlan if it has a
+`lower` interface; `is_macvlan` only tests whether a name has the form of flip's macvlans.
 """
 
 from __future__ import annotations
@@ -45,7 +48,11 @@ _log = Logger()
 
 
 class Macvlans:
-    """The macvlans that carry this process's addresses; `addressing.changes` drives it."""
+    """The macvlans that carry this process's addresses; `addressing.changes` drives it.
+
+    That calls `prepare` before each set of changes, and `retire` after it. `SettingsWatch` calls
+    `reconcile` in between.
+    """
 
     def __init__(
         self, table: Table, watch: KernelWatch, exchange: KernelRequests, deleter: MacvlanDeleter
@@ -54,12 +61,14 @@ class Macvlans:
         self._table = table
         self._watch = watch
         self._exchange = exchange
-        self._configured: dict[Macvlan, int] = {}  # the interface index that has the settings
+        # The interface index with which each was set up. A different one means a new interface.
+        self._configured: dict[Macvlan, int] = {}
         self._added: set[Address] = set()  # flip's addresses, which have no mark before Linux 5.18
         self._generating: set[int] = set()  # interfaces that may have got a link-local address
+        self._checks: dict[Macvlan, DamageCheck] = {}  # only for those with an address in `_added`
+        # The rest only explains failures, through `obstacle` and `replacement`.
         self._refused: dict[Macvlan, str] = {}  # why the last reconciliation failed
         self._lost_ipv6: dict[Macvlan, list[float]] = {}  # the last two times that each lost IPv6
-        self._checks: dict[Macvlan, DamageCheck] = {}
         self._replaced: dict[str, tuple[float, str]] = {}  # when and why, by name
 
     def __len__(self) -> int:
@@ -73,7 +82,8 @@ class Macvlans:
     def obstacle(self, macvlan: Macvlan) -> str | None:
         """Return the setting that this process has failed to keep on a macvlan, or None."""
         times = self._lost_ipv6.get(macvlan, ())
-        if len(times) > 1 and self._table.now() - times[0] < REMEMBERED:
+        lost_twice_lately = len(times) > 1 and self._table.now() - times[0] < REMEMBERED
+        if lost_twice_lately:
             name = sysctl_name(macvlan.name, "disable_ipv6", version=6)
             return f"another program, such as udev, keeps disabling IPv6 with the sysctl {name}"
         return self._refused.get(macvlan)
@@ -94,7 +104,7 @@ class Macvlans:
         }
         if not additions:
             return {}
-        extended = {additions[address] for address in additions.keys() - self._added}
+        gaining_address = {additions[address] for address in additions.keys() - self._added}
         self._added.update(additions)
         errors = {}
         with_ipv6 = {additions[address] for address in additions if address.version == 6}
@@ -106,7 +116,7 @@ class Macvlans:
             try:
                 if macvlan in with_ipv6:
                     await self._delete_without_ipv6(macvlan)
-                await self._ensure(macvlan, extended=macvlan in extended)
+                await self._ensure(macvlan, extended=macvlan in gaining_address)
             except AddressError as error:
                 errors[macvlan.name] = error
         return errors
@@ -156,6 +166,7 @@ class Macvlans:
         for macvlan, number in list(self._configured.items()):
             link = self._table.links.get(macvlan.name)
             if link is None or link.number != number:
+                # `prepare` may have set up a new one while this loop was waiting.
                 if self._configured.get(macvlan) == number:
                     del self._configured[macvlan]
                 continue
@@ -220,7 +231,7 @@ class Macvlans:
         if link.vrf != parent.vrf:
             request = requests.set_vrf(link.number, parent.vrf)
             await self._require(f"move {macvlan} to the VRF of its parent", request)
-        if not first_time and addresses:
+        if not first_time and addresses:  # the first time, it may not be up yet
             await self._adjust_ipv6(link, parent, addresses, read)
 
     async def _adjust_ipv6(
@@ -280,7 +291,7 @@ class Macvlans:
             await self._adopt(max(rivals, key=lambda rival: rival.up), macvlan)
         elif link is None:
             await self._require(f"create {macvlan}", requests.create(macvlan, parent.number))
-        elif not link.up:
+        elif not link.up:  # it cannot come up while a rival has its MAC address
             await self._delete(rival.name for rival in rivals if rival.up)
         if name in links:  # otherwise a notification was lost, and the addresses are retried
             await self._configure(links[name], macvlan)
@@ -306,7 +317,7 @@ class Macvlans:
         _log.info("taking over {name} as {macvlan}", name=link.name, macvlan=str(macvlan))
         rename = requests.rename(link.number, macvlan.name)
         (result,) = await self._send(rename)
-        if result.errno:
+        if result.errno:  # before Linux 6.2, only an interface that is down can be renamed
             down = set_up(link.number, up=False)
             await self._require(f"rename {link.name} to {macvlan.name}", down, rename)
 
@@ -387,8 +398,9 @@ class SettingsWatch:
         self._timers.stop()
 
     def _plan(self, *, at_once: bool = False) -> None:
+        """Schedule the next check: the longer ago the last event, the later."""
         if self._checking:
-            return
+            return  # `_check` plans the next one
         now = self._clock.seconds()
         count = len(self._macvlans)
         if at_once:
@@ -399,7 +411,8 @@ class SettingsWatch:
             wait = LONGEST
         earliest = self._began + SHORTEST * count
         wait = min(LONGEST, max(wait, earliest - now))
-        if count or at_once or self._changed is not None or self._timers.pending(self._begin):
+        is_needed = count > 0 or at_once or self._changed is not None
+        if is_needed or self._timers.pending(self._begin):
             self._timers.by(now + wait, self._begin)
 
     def _begin(self) -> None:

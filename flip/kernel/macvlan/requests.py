@@ -101,6 +101,9 @@ MLD_DONE = 132
 MLD_REPORT = 143
 TO_INCLUDE = 3  # CHANGE_TO_INCLUDE_MODE, the type of record with which a report leaves a group
 
+# Two classic BPF programs. An instruction has an opcode, the number of instructions to skip if its
+# comparison is true, the number to skip if it is false, and an operand. `GIVE` ends the program.
+#
 # A router advertisement would give the macvlan an address and routes, and the host's own traffic
 # would then leave from the virtual MAC.
 NO_ROUTER_ADVERTISEMENTS: Program = (
@@ -200,7 +203,10 @@ def silence_ipv6(number: int) -> list[Request]:
 
 def _ipv6_filter(number: int, direction: int, program: Program) -> Request:
     """Return a request that adds or replaces the filter with handle 1 and priority 1."""
-    header = CONTROL_HEADER.pack(number, 1, direction, 1 << 16 | socket.htons(ETHERTYPE_IPV6))
+    handle = 1
+    priority = 1
+    priority_and_protocol = priority << 16 | socket.htons(ETHERTYPE_IPV6)
+    header = CONTROL_HEADER.pack(number, handle, direction, priority_and_protocol)
     options = (
         attribute(PROGRAM_LENGTH, struct.pack("=H", len(program)))
         + attribute(PROGRAM, assembled(program))

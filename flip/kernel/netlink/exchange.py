@@ -53,7 +53,8 @@ class KernelRequests:
         self._opened = opened
         self._resync = resync
         self._lock = DeferredLock()
-        self.batch = self.repetition = FIRST_BATCH
+        self.batch = FIRST_BATCH
+        self.repetition = FIRST_BATCH
         self._sequence = 0
         self._closed = True
         self._reader: NetlinkReader | None = None
@@ -246,7 +247,7 @@ class KernelRequests:
 
 
 def _next_batch_size(batch: int, largest: int, count: int, seconds: float) -> int:
-    """Return how many requests fit into a `SLICE`, at most twice the previous batch size.
+    """Return how many requests fit into a `SLICE` of time, at most twice the previous batch size.
 
     :param count: the number of requests in the last batch, which took `seconds`.
     """

@@ -36,6 +36,24 @@ LINK_SCOPE = 253  # RT_SCOPE_LINK
 ON_LINK = 4  # RTNH_F_ONLINK: use the gateway even though no route leads to it
 
 
+def route_header(
+    family: int,
+    *,
+    prefix: int = 0,
+    source_prefix: int = 0,
+    table: int = 0,
+    protocol: int = 0,
+    scope: int = 0,
+    kind: int = 0,
+    flags: int = 0,
+) -> bytes:
+    """Encode a `ROUTE_HEADER`; for a rule, `kind` is its action."""
+    tos = 0
+    return ROUTE_HEADER.pack(
+        family, prefix, source_prefix, tos, table, protocol, scope, kind, flags
+    )
+
+
 def route_payload(
     destination: bytes,
     prefix: int,
@@ -51,6 +69,7 @@ def route_payload(
     :param numbers: the 32-bit attributes, of which those that are None are omitted.
     """
     family = socket.AF_INET if len(destination) == 4 else socket.AF_INET6
+    # Source prefix, TOS and flags are 0. This runs per address, so it avoids `route_header`.
     header = ROUTE_HEADER.pack(family, prefix, 0, 0, table, protocol, scope, kind, 0)
     return header + attribute(DESTINATION, destination) + _numbers(numbers)
 
@@ -64,7 +83,7 @@ def route_dump(
     table: int | None = None,
 ) -> Request:
     """Return a request to dump routes or rules; before Linux 4.20, the keywords do not filter."""
-    header = ROUTE_HEADER.pack(family, 0, 0, 0, 0, protocol, 0, 0, 0)
+    header = route_header(family, protocol=protocol)
     return Request(kind, DUMP, header + _numbers({INTERFACE: interface, TABLE: table}))
 
 

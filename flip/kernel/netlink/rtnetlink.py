@@ -3,7 +3,8 @@
 The formats are those of <linux/netlink.h>, <linux/if_addr.h> and <linux/if_link.h>, in host byte
 order. Truncated input or an invalid length field raises `MalformedMessage` and nothing else.
 
-An interface's `number` is its index. For *anchors*, see `flip.kernel.addressing.table.AnchorIndex`.
+An interface's `number` is its index. An *anchor* is an address in 127.0.0.0/8 whose lifetime other
+addresses share; see `flip.kernel.addressing.table.AnchorIndex`.
 """
 
 from __future__ import annotations
@@ -128,7 +129,8 @@ class AddressMessage(NamedTuple):
     :ivar valid: the remaining valid lifetime in seconds; None: infinite.
     :ivar label: the whole label, including the interface name; empty for IPv6.
     :ivar scope: `UNIVERSE`, `HOST` or a value in between.
-    :ivar anchor: see `flip.kernel.addressing.table.AnchorIndex`.
+    :ivar marked: whether it carries flip's `PROTOCOL`.
+    :ivar anchor: the address with which it expires, if any.
     :ivar metric: of the route to its subnet; 0 for the default.
     """
 
@@ -197,7 +199,7 @@ def new_address(
         if address.prefix == 128 and not source:
             preferred = 0
     payload = _addition_payload(
-        address, number, flags, (preferred, lifetime), scope, marked, anchor
+        address, number, flags, (preferred, lifetime), scope=scope, marked=marked, anchor=anchor
     )
     if label is not None and address.version == 4:
         if not label_fits(address.interface, label):
@@ -253,7 +255,9 @@ def set_link(number: int, changes: bytes) -> Request:
 def set_up(number: int, *, up: bool) -> Request:
     """Return a request that sets an interface up or down."""
     flags = UP if up else 0
-    return Request(SET_LINK, ACK, LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, flags, UP))
+    changed_flags = UP
+    header = LINK_HEADER.pack(socket.AF_UNSPEC, 0, number, flags, changed_flags)
+    return Request(SET_LINK, ACK, header)
 
 
 def link_header(number: int) -> bytes:
@@ -570,6 +574,7 @@ def _end_of_error(message: Message) -> int:
     """Return the offset of the attributes in an `ERROR` or `DONE` payload."""
     if message.kind == DONE:
         return ERROR_NUMBER.size
+    # An ERROR quotes the request after the error number: its header and, unless CAPPED, the rest.
     length = unpack(HEADER, message.payload[ERROR_NUMBER.size :])[0]
     if message.flags & CAPPED:
         length = HEADER.size
