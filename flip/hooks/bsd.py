@@ -53,7 +53,7 @@ def down(address: Address, interface: str) -> list[str]:
         family = "inet" if address.version == 4 else "inet6"
         try:
             _run(interface, family, str(address.ip), "-alias")
-        except HookError:
+        except HookError:  # an error matters only if the address is still there
             _, output, _ = _ask(interface)
             if address.ip in _addresses(output):
                 raise
@@ -121,9 +121,11 @@ def _addresses(output: str) -> set[ipaddress.IPv4Address | ipaddress.IPv6Address
     Lines are like ``inet 192.0.2.1 netmask 0xffffff00``, on NetBSD like
     ``inet 192.0.2.1/24``, or ``inet6 fe80::1%lo0 prefixlen 64``.
     """
-    lines = [line.split() for line in output.splitlines()]
-    return {
-        ipaddress.ip_address(words[1].split("/")[0].split("%")[0])
-        for words in lines
-        if len(words) > 1 and words[0] in ("inet", "inet6")
-    }
+    addresses = set()
+    for line in output.splitlines():
+        match line.split():
+            case ["inet" | "inet6", address, *_]:
+                without_prefix = address.partition("/")[0]
+                without_zone = without_prefix.partition("%")[0]
+                addresses.add(ipaddress.ip_address(without_zone))
+    return addresses

@@ -41,8 +41,8 @@ def up(asked: request.Address, interface: str) -> list[str]:
     :raises HookError: the address could not be added.
     """
     with _kernel() as kernel:
-        link = _serving(kernel, interface)
-        address = _placed(asked, link)
+        link = _usable_link(kernel, interface)
+        address = _address_on(asked, link)
         if link.port and address.version == 6:
             raise HookError(
                 f"{link.name} is a {link.port} port, where IPv6 addresses do not answer: set"
@@ -50,12 +50,13 @@ def up(asked: request.Address, interface: str) -> list[str]:
             )
         # A /32 comes first in the address list. Without its own label, programs that look up "the"
         # address of the interface would get the VIP.
+        # `flip.kernel.addressing.sources` recognizes a VIP by this label.
         label = "flip"[: room_for_label(address.interface)] if address.prefix == 32 else ""
         result = kernel.change(AddAddress(address, label=label or None, marked=False), link)
         if result.errno:
             raise refusal(address, result)
         table = kernel.around(link, address.ip)
-    return _announced(address, table) + _others(address, table)
+    return _announce_and_repeat(address, table) + _warn_of_copies(address, table)
 
 
 def down(asked: request.Address, interface: str) -> list[str]:
@@ -69,14 +70,14 @@ def down(asked: request.Address, interface: str) -> list[str]:
         if link is None:
             # The address disappeared with its interface.
             return [f"no such interface: {interface}, so {asked.ip} is not on it"]
-        address = _placed(asked, link)
+        address = _address_on(asked, link)
         result = kernel.change(RemoveAddress(address), link)
         table = kernel.around(link, address.ip)
         if address in table.addresses:
             if result.errno:
                 raise refusal(address, result)
             raise HookError(f"{address} reappeared after removal: another process is adding it")
-    return _others(address, table)
+    return _warn_of_copies(address, table)
 
 
 @contextmanager
@@ -101,7 +102,7 @@ def _link(kernel: BlockingRequests, interface: str) -> LinkMessage | None:
         raise
 
 
-def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
+def _usable_link(kernel: BlockingRequests, interface: str) -> LinkMessage:
     """Return an interface after checking that it can serve an address.
 
     :raises HookError: the interface does not exist, is down or has no carrier.
@@ -119,11 +120,11 @@ def _serving(kernel: BlockingRequests, interface: str) -> LinkMessage:
     return link
 
 
-def _placed(asked: request.Address, link: LinkMessage) -> Address:
+def _address_on(asked: request.Address, link: LinkMessage) -> Address:
     return Address(link.name or "", str(asked.ip), asked.network.prefixlen)
 
 
-def _others(address: Address, table: Table) -> list[str]:
+def _warn_of_copies(address: Address, table: Table) -> list[str]:
     """Return a warning if this host also has the IP on a different interface or prefix length."""
     copies = [
         str(place)
@@ -135,7 +136,7 @@ def _others(address: Address, table: Table) -> list[str]:
     return [f"{address.ip} is also on this host as {', '.join(copies)}; leaving that in place"]
 
 
-def _announced(address: Address, table: Table) -> list[str]:
+def _announce_and_repeat(address: Address, table: Table) -> list[str]:
     """Announce an address and return warnings; unannounced, it still serves new neighbours."""
     try:
         if _announce(address, table):
@@ -154,6 +155,8 @@ def _announced(address: Address, table: Table) -> list[str]:
 def _announce(address: Address, table: Table) -> bool:
     """Announce an address once; return whether its link has neighbours to announce to.
 
+    A daemon without quorum takes the announcement over instead; see `flip.hooks.handover`.
+
     :raises OSError: CAP_NET_RAW is missing, or the interface is missing or down.
     """
     frames = list(announcement([address], table.links, AnnouncementKind, Gateways(time.monotonic)))
@@ -171,7 +174,7 @@ def _announce(address: Address, table: Table) -> bool:
 
 
 def announce_if_here(address: Address) -> bool:
-    """Announce an address again if it is still present; return whether it was announced."""
+    """Announce an address again if it is still present; return whether to keep repeating."""
     with _kernel() as kernel:
         link = _link(kernel, address.interface)
         table = None if link is None else kernel.around(link, address.ip)

@@ -19,6 +19,8 @@ from flip.kernel.interface import Address
 AGAIN = (1.0, 5.0, 15.0, 35.0)  # seconds after the first one; spanning tree takes 15 to 30 s
 PAUSE = 0.04  # seconds between two addresses: strict switches pass 100 packets a second
 LONGEST = 256  # maximum message size in bytes
+_DESCRIPTOR_LIMIT = 256  # inherited descriptors below this number are closed
+_SHORTEST_WAIT = 0.001  # seconds; a timeout of 0 would make the socket non-blocking
 
 Announce = Callable[[Address], bool]  # announces an address if present; returns whether it did
 # A heap of repeats: the monotonic time at which each is due, and its "INTERFACE IP/PREFIX".
@@ -37,13 +39,13 @@ def announce_again(address: Address, announce: Announce) -> None:
             messages.sendto(message, name)
         except BlockingIOError:
             pass  # the background process is overloaded, so skip the repeats
-        except OSError:
+        except OSError:  # no background process is listening
             _spawn(name, message, announce)
 
 
 def _spawn(name: str, message: bytes, announce: Announce) -> None:
     """Start the background process in a new session: the hook's process group is killed on exit."""
-    child = os.fork()
+    child = os.fork()  # it only forks again and exits, so nobody waits for the background process
     if child:
         os.waitpid(child, 0)
         return
@@ -59,9 +61,9 @@ def _spawn(name: str, message: bytes, announce: Announce) -> None:
 def _detach() -> None:
     """Close inherited descriptors, because the daemon reads the hook's output until end of file."""
     null_device = os.open(os.devnull, os.O_RDWR)
-    for descriptor in range(3):
+    for descriptor in range(3):  # stdin, stdout and stderr
         os.dup2(null_device, descriptor)
-    os.closerange(3, 256)
+    os.closerange(3, _DESCRIPTOR_LIMIT)
     os.chdir("/")
 
 
@@ -78,7 +80,7 @@ def _serve(name: str, message: bytes, announce: Announce) -> None:
         _plan(agenda, message)
         while agenda:
             due, _ = agenda[0]
-            messages.settimeout(max(0.001, due - time.monotonic()))
+            messages.settimeout(max(_SHORTEST_WAIT, due - time.monotonic()))
             try:
                 received, ancillary, _, _ = messages.recvmsg(
                     LONGEST, socket.CMSG_SPACE(CREDENTIALS.size)

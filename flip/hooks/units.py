@@ -5,7 +5,8 @@ it is 0 if processes are left over, and not 0 for a unit that does not exist.
 
 Functions that return `Steps` are generators that run no command themselves: `status, output = yield
 "start", "--", name` asks the caller to run that systemctl command. `run` does so on this host, and
-the simulator on a simulated one.
+the simulator on a simulated one. Only two things are read directly from this host's file system:
+whether systemd runs (`stop`), and the control group of a unit with uncounted tasks (`populated`).
 
 - A *trigger* is a socket, timer, path or target that may start other units at any time.
 - A unit's *parts* are the units that systemd stops with it (PartOf=, BindsTo=).
@@ -28,6 +29,7 @@ PROPERTIES = f"{STATE},{RESTART_RULES},Triggers,Upholds,ConsistsOf,BoundBy,Befor
 # Seconds between two queries while a unit stops.
 FIRST_POLL = 0.01
 LONGEST_POLL = 0.25
+_POLL_GROWTH = 1.5  # the factor from one of those waits to the next
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")  # where cgroup v2 may be mounted
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
 # While its interface exists, `flip cutover` lists the units that stay with this host's VIPs.
@@ -78,7 +80,7 @@ class Unit:
     @property
     def parts(self) -> list[str]:
         """The units that systemd stops with this one, but perhaps after it."""
-        return [*self.names("ConsistsOf"), *self.names("BoundBy")]
+        return [*self.names("ConsistsOf"), *self.names("BoundBy")]  # reverse PartOf=, BindsTo=
 
     @property
     def activates(self) -> list[str]:
@@ -170,7 +172,11 @@ def _spared() -> set[str]:
 
 
 def run(steps: Steps[T]) -> T:
-    """Run the commands of `steps` on this host, and return its result."""
+    """Run the commands of `steps` on this host, and return its result.
+
+    A "stop" without `ALONE` is not run literally. `systemctl stop` does not wait for the unit's
+    parts, and during a shutdown its job waits for flip's exit, so `_await_stop` takes its place.
+    """
     try:
         command = next(steps)
         while True:
@@ -196,7 +202,7 @@ def handle(event: str, datum: str, arguments: list[str]) -> Steps[None]:
         yield from stop(names)
     if event == "alive":
         yield from start(names)
-    elif event != "down":
+    elif event != "down":  # "check"
         yield from check(names)
 
 
@@ -234,8 +240,9 @@ def _start_unit(unit: Unit) -> Steps[None]:
 def stop(names: list[str]) -> Steps[None]:
     """Stop the units in reverse order, up to the first that does not stop.
 
-    Triggers stop before all others. At its place in the order, each is stopped again with the units
-    that depend on it, and is followed by the unit that it triggers, which may still run.
+    Triggers are stopped twice. First each stops `ALONE`, so that it cannot start a stopped unit
+    again. That leaves the units which depend on it running, so it gets an ordinary stop at its
+    place in the order. The unit that it triggers may still run, and is stopped next.
     """
     try:
         units = yield from states(names)
@@ -270,7 +277,7 @@ def _stop_triggers(triggers: list[Unit]) -> Steps[None]:
 
 def _stop_if_running(name: str) -> Steps[None]:
     """Request no job for a stopped unit, so that a node without permission can drop its claim."""
-    running = yield from _remains(name)
+    running = yield from _first_unstopped(name)
     if running is not None:
         yield from _stop_unit(name)
 
@@ -278,13 +285,13 @@ def _stop_if_running(name: str) -> Steps[None]:
 def _stop_unit(name: str) -> Steps[None]:
     """Stop a unit, and raise `HookError` if it or one of its parts still runs."""
     status, output = yield "stop", "--", name
-    running = yield from _remains(name)
+    running = yield from _first_unstopped(name)
     if running is not None:
         reason = first_line(output) if status else f"{running}; see journalctl -u '{running.name}'"
         raise HookError(f"cannot stop {name}: {reason}")
 
 
-def _remains(name: str) -> Steps[Unit | None]:
+def _first_unstopped(name: str) -> Steps[Unit | None]:
     """Return the first of a unit and its parts that has not stopped, or None."""
     (unit,) = yield from states([name])
     parts = yield from states(unit.parts)
@@ -305,11 +312,13 @@ def _await_stop(name: str) -> tuple[int, str]:
         if not any(unit.busy for unit in units):
             return result
         if target.busy:  # systemd is stopping the target, so the host is shutting down
-            result = _overtake_shutdown(units) or result
+            newer_result = _overtake_shutdown(units)
+            if newer_result is not None:
+                result = newer_result
         if _has_failed(result) and not _stop_is_running(units):
             return result
         time.sleep(delay)
-        delay = min(1.5 * delay, LONGEST_POLL)
+        delay = min(_POLL_GROWTH * delay, LONGEST_POLL)
 
 
 def _overtake_shutdown(units: list[Unit]) -> tuple[int, str] | None:
@@ -361,8 +370,9 @@ def check(names: list[str]) -> Steps[None]:
     except HookError:
         return
     _require_active(units)
-    if waiting := [str(unit) for unit in units if not unit.active]:
-        raise HookError("; ".join(waiting), BETWEEN_RUNS)
+    # Any unit that is not active now is one that `_require_active` has excused.
+    if restarting := [str(unit) for unit in units if not unit.active]:
+        raise HookError("; ".join(restarting), BETWEEN_RUNS)
 
 
 def _require_active(units: list[Unit]) -> None:
