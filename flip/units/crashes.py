@@ -36,7 +36,8 @@ SYSTEM_SOCKET = "/run/dbus/system_bus_socket"
 # The bus takes the user from the socket, so the login needs no reply before the first call.
 LOGIN = b"\0AUTH EXTERNAL\r\nDATA\r\nBEGIN\r\n"
 FIXED_HEADER = 16  # the bytes of a message that give its length
-SYSTEMD = DBusAddress(MANAGER[1], bus_name=MANAGER[0], interface=f"{MANAGER[0]}.Manager")
+_BUS_NAME, _OBJECT_PATH = MANAGER
+SYSTEMD = DBusAddress(_OBJECT_PATH, bus_name=_BUS_NAME, interface=f"{_BUS_NAME}.Manager")
 UNITS = f"{SYSTEMD.object_path}/unit"
 MATCH = (
     f"type='signal',sender='{SYSTEMD.bus_name}',path_namespace='{UNITS}',"
@@ -150,9 +151,10 @@ class _Subscription(LineReceiver):
         self.subscribe()
 
     def lineReceived(self, line: bytes) -> None:
+        """Handle a reply to `LOGIN`: binary messages follow "OK", and "DATA" precedes it."""
         if line.startswith(b"OK "):
             self.setRawMode()
-        elif not line.startswith(b"DATA"):
+        elif not line.startswith(b"DATA"):  # the login was refused
             self.close()
 
     def rawDataReceived(self, data: bytes) -> None:

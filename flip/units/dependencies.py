@@ -7,9 +7,11 @@ from collections.abc import Collection, Iterable
 from flip.hooks.units import Unit
 from flip.units.systemd import Systemd
 
-# The properties that list the units which a unit starts, and those which start it.
+# The properties that list the units which a unit starts.
 STARTS = ("Wants", "Requires", "Upholds", "BindsTo", "Triggers")
+# Their reverses, which list the units that start it.
 STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
+# The targets that count as the boot.
 BOOT = frozenset(("sysinit.target", "basic.target", "multi-user.target", "graphical.target"))
 
 
@@ -49,14 +51,14 @@ def pulled_in(systemd: Systemd, units: Collection[Unit]) -> dict[str, str]:
     :param units: must have the properties in `STARTS`.
     """
     ignored = BOOT.union(unit.name for unit in units)
-    starters: dict[str, str] = {}
+    started_by: dict[str, str] = {}
     while units:
-        new_starters = {
+        newly_started = {
             name: unit.name
             for unit in units
             for name in related(unit, STARTS)
-            if name not in ignored and name not in starters
+            if name not in ignored and name not in started_by
         }
-        starters |= new_starters
-        units = systemd.show(new_starters, ",".join(STARTS)).values()
-    return starters
+        started_by |= newly_started
+        units = systemd.show(newly_started, ",".join(STARTS)).values()
+    return started_by

@@ -19,6 +19,7 @@ from flip.units.mounts import unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
 STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec"
+# `STARTS` name the units that a unit starts, and `STARTERS` those that start it.
 PROPERTIES = ",".join(
     (
         *STARTERS,
@@ -52,17 +53,23 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         yield from _boot_starts(systemd, system, unit, units)
         if warning := _unwatchable(system, unit):
             yield warning
-    if not (system.verify or system.verify_check):
+    if not _is_verified(system):
         yield from _unwatched_services(systemd, installed)
     if system.type != "replicate":  # replicas are meant to run on every host
         yield from unlisted_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
         yield from _unlisted_triggers(installed)
     if system.exclusive and system.fence is None:
+        # Without a fence, nothing ends a stop that outlasts the lease.
         # A release also waits for the job of a timer, and for the parts of a target.
         names = (name for unit in installed for name in (*unit.names("Triggers"), *unit.parts))
         awaited = systemd.show(names, STOP_TIMEOUTS).values()
         yield from _slow_stops(system, [*installed, *awaited])
+
+
+def _is_verified(system: System) -> bool:
+    """Return whether a test of the service notices a crash that the unit's state does not show."""
+    return bool(system.verify or system.verify_check)
 
 
 def _boot_starts(
@@ -160,7 +167,7 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
             f"{name} is only a wrapper, and stays active when the service crashes; list the units"
             " that do the work instead"
         )
-    if remains and not oneshot and not (system.verify or system.verify_check):
+    if remains and not oneshot and not _is_verified(system):
         return (
             f"{name} stays active when its process crashes (RemainAfterExit=yes); unset that, or"
             ' test the service with "verify"'

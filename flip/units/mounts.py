@@ -1,4 +1,8 @@
-"""Finds the mounts that a system uses, but does not list. It blocks."""
+"""Finds the mounts that a system uses, but does not list. It blocks.
+
+A mount that a listed unit pulls in stays mounted on a former owner, because a release does not stop
+it. One that a unit needs without starting it is missing on a new owner.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,9 @@ from flip.units.dependencies import STARTERS, STARTS, boot_starter, pulled_in
 from flip.units.systemd import Systemd
 
 INSTANCE_LIMIT = 32  # per template; systemd must load each instance while a review waits
+# The dependencies by which a unit starts others, its parts, and what it needs but does not start.
 UNIT_PROPERTIES = ",".join((*STARTS, "ConsistsOf,BoundBy,Requisite"))
+# The dependencies by which others start a mount, and its definition.
 MOUNT_PROPERTIES = ",".join((*STARTERS, "LoadState,FragmentPath,Type"))
 # File systems that several hosts can have at once: virtual, read-only, network and cluster ones.
 HARMLESS_TYPES = frozenset((
@@ -27,10 +33,10 @@ def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
     """Yield a warning for each mount that a former owner would keep, or a new one would lack."""
     managed = _managed_units(systemd, system)
     released = {name for unit in managed for name in (unit["Id"], *unit.parts)}
-    starters = pulled_in(systemd, managed)
+    started_by = pulled_in(systemd, managed)
     place = '"units"' if len(system.data) == 1 else 'the "units" of a system with one data point'
-    yield from _kept_mounts(systemd, starters, released, place)
-    yield from _lacking_mounts(systemd, managed, released.union(starters), place)
+    yield from _kept_mounts(systemd, started_by, released, place)
+    yield from _lacking_mounts(systemd, managed, released.union(started_by), place)
 
 
 def _managed_units(systemd: Systemd, system: System) -> list[Unit]:
@@ -44,21 +50,21 @@ def _managed_units(systemd: Systemd, system: System) -> list[Unit]:
 
 
 def _kept_mounts(
-    systemd: Systemd, starters: dict[str, str], released: set[str], place: str
+    systemd: Systemd, started_by: dict[str, str], released: set[str], place: str
 ) -> Iterator[str]:
     """Yield a warning for each disk that an acquisition mounts, but a release does not unmount.
 
-    :param starters: for each unit that is started indirectly, a unit that starts it.
+    :param started_by: for each unit that is started indirectly, a unit that starts it.
     :param released: the units that a release stops.
     :param place: where the warning tells the operator to list the mount.
     """
-    mounts = sorted(name for name in starters.keys() - released if name.endswith(".mount"))
+    mounts = sorted(name for name in started_by.keys() - released if name.endswith(".mount"))
     for name, mount in systemd.show(mounts, MOUNT_PROPERTIES).items():
         if _may_be_shared_disk(systemd, mount, released):
             yield (
-                f'{starters[name]} starts {name}, which is not in "units", so a former owner keeps'
-                f" it mounted, which can corrupt a shared disk; list it first in {place}, or mount"
-                " it at boot if each host has its own"
+                f'{started_by[name]} starts {name}, which is not in "units", so a former owner'
+                f" keeps it mounted, which can corrupt a shared disk; list it first in {place}, or"
+                " mount it at boot if each host has its own"
             )
 
 
@@ -70,7 +76,8 @@ def _lacking_mounts(
     unstarted = users.keys() - started
     needed = sorted(name for name in unstarted if name.endswith(".mount"))
     for name, mount in systemd.show(needed, MOUNT_PROPERTIES).items():
-        if mount["FragmentPath"] and boot_starter(systemd, mount) is None:
+        has_unit_file = bool(mount["FragmentPath"])
+        if has_unit_file and boot_starter(systemd, mount) is None:
             yield (
                 f'{users[name]} needs {name}, which is not in "units", so nothing mounts it on a'
                 f" new owner; list it first in {place}"
@@ -83,4 +90,6 @@ def _may_be_shared_disk(systemd: Systemd, mount: Unit, released: set[str]) -> bo
     if not startable or mount["Type"] in HARMLESS_TYPES:
         return False
     automounts = mount.names("TriggeredBy")
-    return boot_starter(systemd, mount, released.union(automounts)) is None
+    # An automount may start at boot, but mounts the disk only on access. A start through one of
+    # flip's units is what the warning is about. Neither shows that each host has its own disk.
+    return boot_starter(systemd, mount, ignored=released.union(automounts)) is None

@@ -20,7 +20,8 @@ SYSTEMD = Path("etc/systemd/system")
 POLKIT_RULE = Path("etc/polkit-1/rules.d/49-flip-allow.rules")
 UDEV_RULE = Path("etc/udev/rules.d/60-flip-allow.rules")
 DROP_IN = "50-flip-allow.conf"
-SERVICES = ("flip.service", "flip@.service")  # only the first has a sandbox
+_SANDBOXED_SERVICE = "flip.service"
+SERVICES = (_SANDBOXED_SERVICE, "flip@.service")  # the template has no sandbox
 STARTER_SERVICE = "flip-units.service"
 HEADER = "Written by 'flip allow', which replaces this file."
 DEVICE = re.compile(r"/dev/[\w/.-]+", re.ASCII)
@@ -123,13 +124,13 @@ def read(root: Path) -> Permissions:
     :raises ValueError: the polkit rule has been damaged.
     """
     units = re.search(r"var units = (\{.*?\});", _text(root / POLKIT_RULE), re.DOTALL)
-    drop_in = _text(root / SYSTEMD / f"{SERVICES[0]}.d" / DROP_IN)
+    drop_in = _text(root / SYSTEMD / f"{_SANDBOXED_SERVICE}.d" / DROP_IN)
     device = re.search(r"^(?:# )?DeviceAllow=(\S+)", drop_in, re.MULTILINE)
     verbs = json.loads(units[1]) if units else {}
     return Permissions(
-        {name: tuple(verbs[name]) for name in verbs},
-        device[1] if device else None,
-        "CAP_SETUID" in drop_in,
+        units={name: tuple(verbs[name]) for name in verbs},
+        device=device[1] if device else None,
+        script_users="CAP_SETUID" in drop_in,  # only `SCRIPT_USERS` grants it
     )
 
 
@@ -147,7 +148,7 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
         texts[UDEV_RULE] = f'# {HEADER}\n{match}, OWNER="{user}"\n'
     if units or device or script_users:
         for service in SERVICES:
-            lines = _service_lines(permissions, sandboxed=service == SERVICES[0])
+            lines = _service_lines(permissions, sandboxed=service == _SANDBOXED_SERVICE)
             texts[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
     return texts
 

@@ -79,9 +79,8 @@ def service_of(path: Path, id: str) -> str | None:
     """
     properties = "ExecStart,ActiveState,UnitFileState"
     instance, plain = Systemd().show([f"flip@{id}.service", "flip.service"], properties).values()
-    instance_in_use = instance["ActiveState"] != "inactive" or instance["UnitFileState"].startswith(
-        "enabled"
-    )
+    instance_enabled = instance["UnitFileState"].startswith("enabled")
+    instance_in_use = instance["ActiveState"] != "inactive" or instance_enabled
     service = instance if instance_in_use else plain
     # The path may contain spaces. It ends at the next option, or at systemctl's " ;".
     config_option = re.search(r" (?:-c |--config[ =])(/.*?)(?= -| ;)", service["ExecStart"])
@@ -118,4 +117,4 @@ def _report(process: CompletedProcess[str], user: str) -> Rehearsal:
 
 def _unable(user: str, reason: str) -> Rehearsal:
     """Return the result of a rehearsal that could not run."""
-    return Rehearsal((Problem("", reason),), (), user)
+    return Rehearsal(problems=(Problem("", reason),), failures=(), user=user)

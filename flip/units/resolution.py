@@ -31,8 +31,9 @@ def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str
             verbs[_general(unit["Id"], name)] = CONTROL
             triggered = [_general(service, name) for service in unit.names("Triggers")]
             if unit["Accept"] == "yes":  # one instance per connection
-                triggered = [f"{unit['Id'].partition('@')[0].removesuffix('.socket')}@.service"]
-            for service in triggered:
+                stem = unit["Id"].partition("@")[0].removesuffix(".socket")
+                triggered = [f"{stem}@.service"]
+            for service in triggered:  # the hook stops them with their trigger, but starts none
                 verbs.setdefault(service, STOP)
     return verbs, problems
 

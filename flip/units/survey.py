@@ -27,7 +27,7 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     except SystemdUnavailable as error:
         remedy = 'Check systemd and D-Bus; without them, replace "units" with hooks'
         fault = UnitFault(f"systemd cannot be queried: {error.details}", remedy)
-        return Survey(dict.fromkeys(names, fault), None)
+        return Survey(dict.fromkeys(names, fault), running=None)
     running = frozenset(name for name, unit in units.items() if not unit.stopped)
     return Survey(faults, running, restarting=_restarting(units))
 
@@ -61,6 +61,7 @@ def _denials(systemd: Systemd, system: System, names: list[str]) -> Iterator[tup
     """Yield each unit that flip's user may not control, with a fault that names all of them."""
 
     def allowed(name: str) -> bool:
+        """Accept a template if either it or each of the system's instances is allowed."""
         instances = (instance(name, datum) for datum in system.data)
         return systemd.may_control(name) or (
             is_template(name) and all(map(systemd.may_control, instances))

@@ -13,6 +13,9 @@ from flip.unit_names import instance, is_template
 
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")  # bus name, object path
+_BUS_NAME, _OBJECT_PATH = MANAGER
+# What `busctl call` takes before the method, its D-Bus signature and its arguments.
+_CALLEE = (_BUS_NAME, _OBJECT_PATH, f"{_BUS_NAME}.Manager")
 DENIED = ("access denied", "permission denied", "interactive authentication", "polkit")
 
 
@@ -56,7 +59,7 @@ class Systemd(NamedTuple):
         """
         if self.user == "root" or (self.user is None and os.geteuid() == 0):
             return True
-        method = (*MANAGER, f"{MANAGER[0]}.Manager", "RefUnit", "s", instance(name, ANY_INSTANCE))
+        method = (*_CALLEE, "RefUnit", "s", instance(name, ANY_INSTANCE))
         command = ("busctl", "--allow-interactive-authorization=no", "call", *method)
         status, _, error = self._run(command, self.user)
         if status and not any(phrase in error.lower() for phrase in DENIED):
@@ -77,10 +80,11 @@ class Systemd(NamedTuple):
 
     def adopt(self, scope: str, description: str, pids: Collection[int]) -> None:
         """Move processes out of their units into a new scope, and wait until they are there."""
-        method = (*MANAGER, f"{MANAGER[0]}.Manager", "StartTransientUnit", "ssa(sv)a(sa(sv))")
+        method = (*_CALLEE, "StartTransientUnit", "ssa(sv)a(sa(sv))")
         # busctl takes an array as its length and its elements, and a variant as its type and value.
         members = ("PIDs", "au", str(len(pids)), *map(str, pids))
-        properties = ("2", "Description", "s", description, *members)
+        property_count = "2"
+        properties = (property_count, "Description", "s", description, *members)
         job_mode = "fail"
         no_auxiliary_units = "0"
         arguments = (scope, job_mode, *properties, no_auxiliary_units)
@@ -98,6 +102,7 @@ class Systemd(NamedTuple):
 
     def _run(self, command: tuple[str, ...], user: str | None = None) -> tuple[int, str, str]:
         """Run a command, and return its exit status, standard output and standard error."""
+        # systemd's tools must not send notifications in the name of flip's service.
         environ = {name: text for name, text in os.environ.items() if name != "NOTIFY_SOCKET"}
         try:
             result = run_command(
