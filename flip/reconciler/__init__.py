@@ -14,8 +14,8 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
 4. One system: places its data points, and runs and verifies their hooks.
        attempts, claim_conflicts, placement, situations, starts, system, verification
 5. All systems: the reconciler itself, and what concerns several systems or configurations.
-       alarms, former_holders, mismatch, orphaned, overlap, reannouncer, reconciler, succession,
-       summary_exchange
+       alarms, former_holders, lease_barriers, mismatch, orphaned, overlap, reannouncer, reconciler,
+       succession, summary_exchange
 6. Users of the reconciler: the parts of a node that follow it or direct it.
        fence_supervisor, guard_supervisor, hook_retries, notify_scripts, restart, service_guard,
        shutdown, state_hooks

@@ -9,6 +9,10 @@ same data points recognize each other as *partners*, and share them by the usual
 
 A node is *outdated* while a present peer runs a different configuration of a higher rank
 (`flip.reconciler.config_ranks`). `ClusterView` owns the `Caretaking`, and clears its cache.
+
+An outdated node learns what is *unchanged* from a *summary* of the newest configuration
+(`flip.reconciler.newest_config`). Its gossiped fingerprint is called its *comparison*. Versions of
+flip that send no summaries know nothing of caretakers, and never give way to one.
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Record, Status
 from flip.wire.summaries import COMPLETE, comparison_of
 
-NOBODY: frozenset[str] = frozenset()
+NOBODY: frozenset[str] = frozenset()  # an empty set of nodes or of data points
 
 
 class ViewFacts(Protocol):
@@ -62,7 +66,7 @@ class Duty(NamedTuple):
     :ivar caretaker: whether no up-to-date server can serve. Otherwise `data` are replicas.
     :ivar passed_over: the peers that it stands in for, whatever its own placement assigns to them.
     :ivar overruled: those of them whose claims are no reason to yield, or not to claim.
-    :ivar broken: those of `overruled` that serve only because no other node does.
+    :ivar broken: those of `overruled` that are not `Ability.ABLE`, and give way to this node.
     :ivar unyielding: the peers that keep what they hold although this node claims it. An earlier
         version gives way only to a configuration that outranks its own.
     """
@@ -100,7 +104,7 @@ class Caretaking:
         self._view = view
         self._ranks = view.ranks
         self._newest = view.newest
-        self._duties: dict[str, Duty] = {}
+        self._duties: dict[str, Duty] = {}  # the results of `duty`, by system
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
@@ -120,6 +124,7 @@ class Caretaking:
         duty = self.duty_for(system, datum)
         if duty.caretaker:
             return record.member not in duty.passed_over
+        # Without a mismatch, a lower version has the same digest, and so the same placement.
         return rank(record) >= self._ranks.own or not self._ranks.differing()
 
     def duty(self, system: str) -> Duty:
@@ -131,7 +136,7 @@ class Caretaking:
         return self._duties[system]
 
     def duty_for(self, system: str, datum: str) -> Duty:
-        """Like `duty`, but only if that covers the data point."""
+        """Return the system's `duty` if that covers the data point, and otherwise `NO_DUTY`."""
         duty = self.duty(system)
         return duty if datum in duty.data else NO_DUTY
 
@@ -183,10 +188,12 @@ class Caretaking:
         data = self._newest.unchanged[system].data
         peers = [id for id in self._roster.others if self._roster.present(id)]
         partners = {id for id in peers if self._is_partner(id, system)}
+        # A lower `Ability` is a better one.
         best = min(self.ability(id, system) for id in (self._roster.me, *partners))
         if any(self._can_serve(id, system, best) for id in self._newest.up_to_date_servers(system)):
             # No caretaker is needed, but unchanged replicas wait for no peer.
-            return NO_DUTY if self._config.systems[system].type in ONE_OWNER else Duty(data)
+            is_replicated = self._config.systems[system].type not in ONE_OWNER
+            return Duty(data, caretaker=False) if is_replicated else NO_DUTY
         return self._caretaker_duty(system, data, frozenset(peers) - partners, best)
 
     def _caretaker_duty(
@@ -202,7 +209,9 @@ class Caretaking:
         overruled = frozenset(id for id in passed_over if self._is_overruled(id, system, best))
         broken = NOBODY
         if best is Ability.ABLE:
-            broken = frozenset(id for id in overruled & yielding if self.ability(id, system) > best)
+            broken = frozenset(
+                id for id in overruled & yielding if self.ability(id, system) is not Ability.ABLE
+            )
         unyielding = frozenset(
             id for id in passed_over - yielding if not self._ranks.is_outdated(id)
         )
@@ -227,18 +236,20 @@ class Caretaking:
 
         A broken peer of an earlier version counts, because it would not give way.
         """
-        worst = min(best, Ability.BROKEN) if self._newest.has_summaries(id) else Ability.BROKEN
-        return self.ability(id, system) <= worst
+        needs_ability = best is Ability.ABLE and self._newest.has_summaries(id)
+        worst_accepted = Ability.ABLE if needs_ability else Ability.BROKEN
+        return self.ability(id, system) <= worst_accepted
 
     def _is_overruled(self, id: str, system: str, best: Ability) -> bool:
         """Return whether a peer's claims are no reason for this caretaker to yield."""
         if self._roster[id].claims is None:
-            return False  # it would release, and this node could not tell
+            return False  # its claims are unreadable, so this node would not see it release
         if not self._ranks.outranked_by((id,)):
-            return True
+            return True  # it is no more up to date than this node
         if not self._newest.has_summaries(id):
-            return False
-        return not (self._has_compared(id, system) and self._can_serve(id, system, best))
+            return False  # its version would not give way
+        is_rival_caretaker = self._has_compared(id, system) and self._can_serve(id, system, best)
+        return not is_rival_caretaker
 
     def _has_compared(self, id: str, system: str) -> bool:
         """Return whether a peer has compared a system with the newest configuration."""

@@ -7,6 +7,10 @@ is confirmed down. docs/internals/leases.md has the limits.
 A *slot* is a resource together with the system and data point that have it. A *former holder* is a
 peer that could hold a slot without a lease before a change. The reconciler registers
 `FormerHolders.obstacle` with the cluster view, so that the new data point waits for those slots.
+
+A peer *follows* a change once it runs this node's configuration. A data point may keep its name
+when it becomes exclusive, so a following peer's claim on a slot is either the old one or a *new*
+one, made with a lease. Only the old one blocks.
 """
 
 from __future__ import annotations
@@ -40,7 +44,7 @@ class FormerHolder(msgspec.Struct):
 
     :ivar possible: the slots that it could hold without a lease before the change.
     :ivar claimed: those that it claimed when its claims were last known.
-    :ivar since: since when it is known to be active with this node's configuration.
+    :ivar since: since when it is known to be active with this node's configuration, or None.
     :ivar witnessed: the stamp of its last record with this configuration while it was reachable.
     """
 
@@ -66,7 +70,11 @@ class FormerHoldersMemory(Memory, frozen=True):
 
 
 class FormerHolders:
-    """Follows the claims that peers made under an earlier configuration, without a lease."""
+    """Follows the claims that peers made under an earlier configuration, without a lease.
+
+    The state is `_holders`, in which `claimed` is always a subset of `possible`. `_index` derives
+    `_waits` and `_slots` from it and resets `_examined`; call it whenever `possible` changes.
+    """
 
     def __init__(
         self, config: Config, clock: IReactorTime, membership: ClusterMembership, journal: Journal
@@ -76,13 +84,15 @@ class FormerHolders:
         self._roster = membership.roster
         self._tracker = membership.quorum_tracker
         self._journal = journal
-        self._holders: dict[str, FormerHolder] = {}
+        self._holders: dict[str, FormerHolder] = {}  # by peer
         self._activities: dict[str, _Activity] = {}  # by peer
-        self._waits: dict[Point, set[ResourceSlot]] = {}  # the former slots of exclusive points
-        self._slots: dict[Point, set[ResourceSlot]] = {}  # the possible ones, by former data point
-        # By holder, the claims and the renewed phases that its `claimed` was last reduced with.
+        # By exclusive data point, the former slots that have one of its resources.
+        self._waits: dict[Point, set[ResourceSlot]] = {}
+        # By former data point, its slots that any holder may have.
+        self._slots: dict[Point, set[ResourceSlot]] = {}
+        # By holder, the last arguments of `_slots_to_examine`, so that only changes are examined.
         self._examined: dict[str, tuple[Claims, tuple[Phase | None, ...]]] = {}
-        for id, *slot in journal.unleased:
+        for id, *slot in journal.unleased:  # as `_store` recorded them in a previous run
             if id in self._roster.others:
                 holder = self._holders.setdefault(id, FormerHolder())
                 holder.possible.add(ResourceSlot(*slot))
@@ -105,6 +115,7 @@ class FormerHolders:
         if config.digest == before.digest:
             return
         ended = _ended(before, config)
+        # Listing the resources is costly, and most changes do not need them.
         exclusive = _exclusive(before) if ended or self._holders else set()
         former = self._holders
         self._holders = {}
@@ -136,12 +147,14 @@ class FormerHolders:
         holder.possible |= added
         holder.since = self._following_since(id)
         if not (self._roster.present(id) or self._follows(id)):
-            # It was down before this change, which was then forced or does not concern it.
+            # It was down before this change, which was then forced or does not concern it. Only the
+            # waits of earlier changes continue: those for resources that were already exclusive.
             holder.possible = {slot for slot in holder.possible if slot.resource in exclusive}
         elif self._tracker.reachable.get(id):
             holder.claimed |= added  # until its claims, which may be unknown, say otherwise
         elif claims is not None:
-            # If this node is catching up, the peer may have held a lease for a long time.
+            # If this node is catching up, a following peer may have had a lease for a long time, so
+            # its taking and held claims do not count.
             unleased = (Phase.RELEASING, Phase.UNSURE) if self._follows(id) else tuple(Phase)
             holder.claimed |= {slot for slot in added if _phase(claims, slot) in unleased}
         holder.claimed &= holder.possible
@@ -152,7 +165,8 @@ class FormerHolders:
         self._note_activity(id, change.record)
         if not self._holders:
             return []
-        awaited = self._holders if self._waits else {}
+        awaited = self._holders if self._waits else {}  # without waits, nothing can be freed
+        # `claimed` is replaced below, never changed in place, so these sets need no copy.
         claimed_before = {peer: holder.claimed for peer, holder in awaited.items()}
         if id in self._holders:
             self._update(id)
@@ -162,7 +176,7 @@ class FormerHolders:
         freed = self._freed_since(claimed_before)
         if not self._holders:
             self._waits = {}
-        if self._journal.unleased or not change.state.present:
+        if self._journal.unleased or not change.state.present:  # only failed peers are stored
             self._store()
         return freed
 
@@ -188,10 +202,8 @@ class FormerHolders:
             self._activities.pop(id, None)
             return
         activity = self._activities.get(id)
-        if activity is None or (activity.boot, activity.digest) != (
-            record.boot,
-            record.config_digest,
-        ):
+        run_and_config = record.boot, record.config_digest
+        if activity is None or (activity.boot, activity.digest) != run_and_config:
             now = self._clock.seconds()
             self._activities[id] = _Activity(record.boot, record.config_digest, now)
 
@@ -209,17 +221,18 @@ class FormerHolders:
         if not failed:
             return
         peers = (id for id in self._roster.others if id not in self._holders)
+        # A following peer that is no former holder can hold an exclusive point only with a lease.
         for id in filter(self._roster.present, filter(self._follows, peers)):
             claims = self._roster[id].claims or {}
             for (system, datum), formers in self._waits.items():
                 if claims.get(system, {}).get(datum) is Phase.HELD:
                     for failed_id in failed:
-                        self._holders[failed_id].claimed = (
-                            self._holders[failed_id].claimed - formers
-                        )
+                        holder = self._holders[failed_id]
+                        holder.claimed = holder.claimed - formers
 
     def _store(self) -> None:
         """Record the blocking claims of peers that have failed, until they are dropped."""
+        # A peer that has returned stays in the journal for as long as it blocks anything.
         failed = self._roster.absent.union(id for id, *_ in self._journal.unleased)
         blocking = set[ResourceSlot]().union(*self._waits.values())
         self._journal.remember_unleased(
@@ -235,9 +248,11 @@ class FormerHolders:
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point is blocked, or None if it is not."""
-        for id, former in self.awaited(system, datum).items():
-            return self._describe(id, f"{former.datum} of {former.system}")
-        return None
+        awaited = self.awaited(system, datum)
+        if not awaited:
+            return None
+        id, former = next(iter(awaited.items()))
+        return self._describe(id, f"{former.datum} of {former.system}")
 
     def awaited(self, system: str, datum: str) -> dict[str, ResourceSlot]:
         """Return the peers that block a data point, each with a slot that it has to release."""
@@ -278,19 +293,27 @@ class FormerHolders:
             holder.since = None
             self._examined.pop(id, None)
         elif claims is not None:
-            # A claim in one of these phases shows that the resource was released in between.
-            renewed = (None, Phase.TAKING, *self._renewed_phases(id, holder))
-            due = self._due(id, claims, renewed)
-            released = {slot for slot in due if _phase(claims, slot) in renewed}
+            # No claim, or a new one, shows that the resource was released in between.
+            proofs: tuple[Phase | None, ...] = (None, Phase.TAKING)
+            if self._holds_are_new(id, holder):
+                proofs += (Phase.HELD,)
+            self._note_following(id, holder)
+            due = self._slots_to_examine(id, claims, proofs)
+            released = {slot for slot in due if _phase(claims, slot) in proofs}
             holder.claimed = holder.claimed - released
-            self._examined[id] = claims, renewed
+            self._examined[id] = claims, proofs
             if not holder.claimed:
                 del self._holders[id]
 
-    def _due(self, id: str, claims: Claims, renewed: tuple[Phase | None, ...]) -> set[ResourceSlot]:
-        """Return the slots that a holder may have released since it was last examined."""
-        before, renewed_before = self._examined.get(id, ({}, ()))
-        if renewed != renewed_before:
+    def _slots_to_examine(
+        self, id: str, claims: Claims, proofs: tuple[Phase | None, ...]
+    ) -> set[ResourceSlot]:
+        """Return the slots that a holder may have released since it was last examined.
+
+        :param proofs: the phases of a claim that prove a release; None stands for no claim.
+        """
+        before, proofs_before = self._examined.get(id, ({}, ()))
+        if proofs != proofs_before:  # also at the first examination
             return self._holders[id].claimed
         return {
             slot
@@ -299,31 +322,35 @@ class FormerHolders:
             for slot in self._slots.get((system, datum), ())
         }
 
-    def _renewed_phases(self, id: str, holder: FormerHolder) -> tuple[Phase, ...]:
-        """Return `HELD` if the peer has had time to begin its releases, so that its holds are new.
+    def _holds_are_new(self, id: str, holder: FormerHolder) -> bool:
+        """Return whether a following peer has had time to begin its releases.
 
-        Gossip may skip the records between the release of a data point and its next acquisition.
-        The record from before those releases is current only for a moment, so it is not one that
-        reaches this node after it has lost contact with the peer.
-
-        This also updates the holder's `since` and `witnessed`.
+        What it holds then, it has acquired again with a lease. Gossip may have skipped the records
+        between the release and that acquisition.
         """
+        answered = self._tracker.last_direct_ack.get(id, -math.inf)
+        if holder.since is not None and answered > holder.since + REACTION:
+            return True
         record = self._roster[id].record
+        if record is None or self._tracker.reachable.get(id):
+            return False
+        # The record from before the releases is current only for a moment, so it is not one that
+        # reaches this node after it has lost contact with the peer.
+        return record.stamp != holder.witnessed
+
+    def _note_following(self, id: str, holder: FormerHolder) -> None:
+        """Update a following peer's `witnessed` and `since`, for the next `_holds_are_new`."""
+        record = self._roster[id].record
+        if record is not None and self._tracker.reachable.get(id):
+            holder.witnessed = record.stamp
         unchecked = _unchecked_systems(record)
         health_unknown = bool(unchecked) and any(
             slot.system in unchecked for slot in holder.claimed
         )
-        answered = self._tracker.last_direct_ack.get(id, -math.inf)
-        renewed = holder.since is not None and answered > holder.since + REACTION
-        if record is not None and self._tracker.reachable.get(id):
-            holder.witnessed = record.stamp
-        elif record is not None:
-            renewed = renewed or record.stamp != holder.witnessed
         if record is None or record.status != Status.ACTIVE or health_unknown:
-            holder.since = None
+            holder.since = None  # it does not act yet (R1), so it has begun no release
         elif holder.since is None:
             holder.since = self._clock.seconds()
-        return (Phase.HELD,) if renewed else ()
 
     def _index(self) -> None:
         """Rebuild `_slots` and `_waits` from the holders and the configuration."""

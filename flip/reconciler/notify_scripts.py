@@ -6,6 +6,9 @@ reconciler never waits for them.
 `NotifyScriptRunner` follows the resources that this node holds and its eligibility. A system's
 transitions run in order, in one *lane* of a `ProgramQueue`. A member or service has *departed* from
 a system if a configuration change has removed it or given it to a *successor* system.
+
+A *service* is what a system's `MASTER` scripts start. Several systems may share one, so the scripts
+of one system can undo those of another.
 """
 
 from __future__ import annotations
@@ -108,9 +111,10 @@ def scripts_of(config: Config, system: str, hooks: Mapping[str, Hook]) -> Script
     scripts: dict[Role, list[Hook]] = {}
     for index, entry in enumerate(config.systems[system].keepalived_notify):
         kind = "GROUP" if entry.group else "INSTANCE"
-        default = 0 if entry.group else DEFAULT_PRIORITY
+        default = 0 if entry.group else DEFAULT_PRIORITY  # a sync group has no priority
         priority = entry.priority.get(config.id, default)
         for role in Role:
+            # As in keepalived, only the generic `notify` script is told what has happened.
             for setting, appended in (
                 (f"notify_{role.lower()}", ()),
                 ("notify", (kind, entry.name, role.value, str(priority))),
@@ -137,14 +141,32 @@ def _removed_system(failure: ProgramFailure) -> _System:
     for name, words in failure.programs:
         scripts.setdefault(Role(name), []).append(Hook.of_record(words))
     role = Role(failure.state)
-    return _System(scripts, role, role, frozenset(failure.about), removed=True)
+    return _System(scripts, role, reported=role, affects=frozenset(failure.about), removed=True)
+
+
+def _job(
+    system: str,
+    transition: _Transition,
+    *,
+    succeeded: tuple[EventCall, ...] = (),
+    error: str | None = None,
+) -> _Job:
+    """Return the job that reports a transition of a system."""
+    return Job(
+        lane=system,
+        topic=system,
+        subject=system,
+        state=transition.role.value,
+        item=transition,
+        succeeded=succeeded,
+        error=error,
+    )
 
 
 def _failed_job(failure: ProgramFailure) -> _Job:
     """Rebuild the job of a transition that failed in a previous run."""
-    name, state, error, affects, _ = failure
-    transition = _Transition(Role(state), [], frozenset(affects))
-    return Job(name, name, name, state, transition, error=error)
+    transition = _Transition(Role(failure.state), scripts=[], affects=frozenset(failure.about))
+    return _job(failure.subject, transition, error=failure.error)
 
 
 class NotifyScriptRunner:
@@ -227,9 +249,10 @@ class NotifyScriptRunner:
                 if self._systems.pop(name, None):
                     self._queue.discard([name])
                 continue
-            # `notify_backup` would stop the service of a node that already serves.
+            # A new system starts as STOP, and passes through BACKUP. One that already serves skips
+            # that step, because `notify_backup` would stop its service.
             role = Role.BACKUP if name in self._held() else Role.STOP
-            system = self._systems.setdefault(name, _System(scripts, role, role))
+            system = self._systems.setdefault(name, _System(scripts, role, reported=role))
             listed[name] = members_of(config.systems[name]) | _services(scripts)
             if _are_runnable(scripts) and not _are_runnable(system.scripts):
                 now_runnable.append(name)
@@ -248,14 +271,17 @@ class NotifyScriptRunner:
         for job in failed:
             name = job.subject
             busy = self._queue.awaits(name) or self._queue.runs(name)
-            present = self._systems[name].role is job.item.role  # a restart may have changed it
-            if name in self._queue.failed and present and not busy and not self._leaving:
+            same_role = self._systems[name].role is job.item.role  # a restart may have changed it
+            if name in self._queue.failed and same_role and not busy and not self._leaving:
                 again = job.item._replace(scripts=self._owed(job))
-                self._queue.add([Job(name, name, name, job.state, again, succeeded=job.succeeded)])
+                self._queue.add([_job(name, again, succeeded=job.succeeded)])
         return bool(failed)
 
     def abandon(self, system: str, datum: str) -> bool:
-        """End the alarm of a removed system, which no transition can end; return if it had one."""
+        """End the alarm of a removed system, which no transition can end; return whether it did.
+
+        :param datum: the data point that the operator has named; the alarm stays if it is claimed.
+        """
         failed = system in self._queue.failed and self._systems[system].removed
         if failed and datum not in self._reconciler.claims().get(system, ()):
             self._queue.clear([system])
@@ -264,10 +290,12 @@ class NotifyScriptRunner:
 
     async def stop(self, limit: float | None = None) -> None:
         """Report STOP, or FAULT for a removed system; see `ProgramQueue.drain`."""
-        self._timers.stopped = True  # `abort` cancels them
+        self._timers.stopped = True  # this marks the shutdown; `abort` cancels the timers
         for name, system in self._in_order():
-            if not system.finished and (not system.removed or system.role is not Role.FAULT):
+            removal_reported = system.removed and system.role is Role.FAULT
+            if not (system.finished or removal_reported):
                 self._enqueue(name, Role.FAULT if system.removed else Role.STOP)
+        # The queue may skip its backlog, but not the last transition of each system.
         last_jobs = {job.topic: job for job in self._queue.running + self._queue.waiting}
         for job in last_jobs.values():
             job.final = True
@@ -308,7 +336,8 @@ class NotifyScriptRunner:
         role, scripts, affects = job.item
         if name in self._systems:
             self._systems[name].reported = role
-        if scripts and role is not Role.MASTER and not self._timers.stopped:
+        may_have_stopped_service = bool(scripts) and role is not Role.MASTER
+        if may_have_stopped_service and not self._timers.stopped:
             for successor in self._listing.successors(name, affects):
                 present = self._systems[successor].role
                 contradicted = successor != name and present not in (role, Role.STOP)
@@ -377,6 +406,7 @@ class NotifyScriptRunner:
         """Return the systems, beginning with those from which something has departed."""
         departed = self._listing.departed
         systems = self._systems
+        # A former system must stop a service before its successor starts it.
         names = sorted(systems, key=lambda name: not departed(name, systems[name].affects))
         return [(name, systems[name]) for name in names]
 
@@ -396,14 +426,16 @@ class NotifyScriptRunner:
         held = self._held()
         listing = self._listing
         # `notify_backup` would stop the service of a resource that is held under its former name.
-        early = {
+        successors = {
             successor for name in held for successor in listing.successors(name, held[name])
-        } - held.keys()
+        }
+        yet_to_acquire = successors - held.keys()
         for name, system in self._in_order():
-            if name in early and system.role is not Role.MASTER:
+            if name in yet_to_acquire and system.role is not Role.MASTER:
                 continue
             state = self._reconciler.eligibility.state(name)
-            # keepalived reports a deleted instance as FAULT.
+            # keepalived reports a deleted instance as FAULT. Unlike the state, its name is also
+            # "unfit" for an excluded node, unless a role check is the cause.
             if system.removed or self._reconciler.eligibility.state_name(name) == "unfit":
                 state = EligibilityState.UNFIT
             for role in transitions(system.role, name in held, state):
@@ -418,6 +450,7 @@ class NotifyScriptRunner:
             return
         claimed = [self._systems[name].affects for name in claims if name in self._systems]
         for name, system in self._in_order():
+            # Its STOP could end a service that a system with claims still needs.
             shared = any(system.affects & affects for affects in claimed)
             if not (name in claims or shared or system.removed or system.finished):
                 system.finished = True
@@ -427,4 +460,4 @@ class NotifyScriptRunner:
         system = self._systems[name]
         system.role = role
         transition = _Transition(role, system.scripts.get(role, []), system.affects)
-        self._queue.add([Job(name, name, name, role.value, transition)])
+        self._queue.add([_job(name, transition)])

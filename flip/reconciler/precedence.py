@@ -10,7 +10,12 @@ A node yields only to a node that can serve. This module answers three questions
 
 A node is *outdated* while a present peer runs a different configuration of a higher rank. It is a
 *caretaker* of a system while no up-to-date server can serve that. It is *broken* if its hooks or
-health checks fail.
+health checks fail, and *able* if it can serve. It is *separated* if up-to-date peers may hold what
+it holds, because either side has acted while it took the other to be down.
+
+`ConfigRanks.planning` is true while this node is up to date, and `ConfigRanks.is_outdated` is true
+for a peer whose configuration ranks below this node's. A peer's claims are *unreadable* if this
+node has not received or cannot decode them. `Duty` explains `overruled`, `broken` and `unyielding`.
 """
 
 from __future__ import annotations
@@ -69,7 +74,7 @@ class Precedence:
         self._ranks = view.ranks
         self._newest = view.newest
         self._caretaking = caretaking
-        self._kept_together: dict[str, bool] = {}
+        self._kept_together: dict[str, bool] = {}  # the results of `_keeps_together`, by system
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
@@ -89,11 +94,13 @@ class Precedence:
             return id in duty.overruled or self._ranks.is_outdated(id)
 
         def lasts(id: str) -> bool:
+            if id in duty.broken:
+                return False  # it gives way to this caretaker
+            if claims[id] is not Phase.UNSURE:
+                return True
             # A non-candidate or an outdated node releases an unsure claim for any node that wants
             # it (R4), and never acquires it again by itself.
-            if id in duty.broken:
-                return False
-            return claims[id] is not Phase.UNSURE or (id in candidates and not is_overruled(id))
+            return id in candidates and not is_overruled(id)
 
         # The iterators stop early, which matters when hundreds of new nodes claim everything.
         lasting = filter(lasts, claims)
@@ -102,12 +109,13 @@ class Precedence:
         phases = set(claims.values())
         # Unsure and releasing claims are no reason to yield.
         outranked = not phases.isdisjoint(SERVING) and self._is_outranked(system, datum, claims)
-        # A claim ahead of a partner's release keeps a broken stand-in out of the gap.
+        # A caretaker claims even before its fellow caretaker has released. Otherwise the data point
+        # would be unclaimed for a moment, and a broken up-to-date node would acquire it.
         follows_partner = duty.caretaker and not outranked and phases <= HANDING_OVER
-        is_kept = any(claims.get(id) is Phase.HELD for id in duty.unyielding)
+        peer_keeps_it = any(claims.get(id) is Phase.HELD for id in duty.unyielding)
         return Contest(
             outranked=outranked,
-            outranking=(all_yield or follows_partner) and not is_kept,
+            outranking=(all_yield or follows_partner) and not peer_keeps_it,
             vacant=rival is None,
             claimants=claims.keys() - duty.broken,
         )
@@ -164,6 +172,7 @@ class Precedence:
         me = self._roster.me
         candidates = self._view.candidates(system).servers
         listed = (id for id in self._view.servers(system) if id in holders or id == me)
+        # Candidates sort before the others; among equals, `min` returns the first server.
         best = min(listed, key=lambda id: id not in candidates, default=me)
         return None if best == me else best
 
@@ -186,7 +195,10 @@ class Precedence:
         return unreadable and bool(self._view.candidates_among(system, ahead))
 
     def displaced(self, system: str) -> bool:
-        """Return whether the peers that have `superseded` this node must claim what it holds."""
+        """Return whether this node is `superseded`, and must assume that it is a second owner.
+
+        Those peers take over its data points if it was separated from them, or is no candidate.
+        """
         is_candidate = self._roster.me in self._view.candidates(system).servers
         return (self._ranks.separated or not is_candidate) and self.superseded(system)
 
@@ -216,7 +228,8 @@ class Precedence:
         if self._keeps_together(system):
             return True
         # The file of a reinstalled host may have the same digest as the revision, but different
-        # settings. Only one holder waits for it.
+        # settings, so the handover waits until that host runs the revision. If two nodes hold the
+        # data point, only the better one waits.
         if not self._ranks.lacks_revision(next_owner):
             return False
         is_candidate = self._roster.me in self._view.candidates(system).servers
@@ -225,7 +238,8 @@ class Precedence:
     def _keeps_together(self, system: str) -> bool:
         """Return whether this working node hands no part of a failover system to a caretaker.
 
-        That is so while it holds a data point that may not be acquired, and would stay behind.
+        That is so while it holds a data point that no caretaker may acquire, because the newest
+        configuration changes it. That one would stay behind, and the system would be split.
         """
         if self._ranks.planning() or self._config.systems[system].type != "failover":
             return False

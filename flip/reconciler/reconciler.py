@@ -1,8 +1,10 @@
 """The reconciler for all of this node's systems, driven by membership changes.
 
-It implements rules R1 to R9 of docs/internals/design.md. A trigger only marks data points and
-schedules a reconciliation pass. A pass updates the placement, decides, publishes the claims and
-only then starts hooks, so a claim is always published before its hook runs.
+It implements rules R1 to R9 of docs/internals/design.md, and drives R11 through `Roles`. A trigger
+only *marks* data points, which queues them for a decision, and schedules a *pass* (`_run_pass`).
+
+The node applies a configuration change by calling `prepare`, then the lease client's `switch`, and
+then `switch`. An *outgoing* system is one that the change removes from this node or recreates.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ from flip.reconciler.eligibility import Eligibility, note_voted_down
 from flip.reconciler.failback import Failback
 from flip.reconciler.former_holders import FormerHolders
 from flip.reconciler.hook_queue import ClaimBatcher, PassScheduler
+from flip.reconciler.lease_barriers import LeaseBarriers
 from flip.reconciler.local_ownership import LocalOwnership
 from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.mismatch import MismatchWatch
@@ -106,20 +109,22 @@ class Reconciler:
         self._had_quorum = False
         self._all_due = False  # whether the next pass decides on every data point
         self._ticket: RestartTicket | None = None  # kept until the quorum first changes
-        self._emptied: list[Deferred[None]] = []  # the pending results of `release_all`
+        self._release_waiters: list[Deferred[None]] = []  # the pending results of `release_all`
         listed = [config.systems[name] for name in hooks]
         tracker = membership.quorum_tracker
         self.ownership = LocalOwnership()
         self.replacements = Replacements(config.systems, hooks)
         self.cluster_view = ClusterView(config, membership.roster, tracker.reachable, is_local)
         self.eligibility = Eligibility(clock, self._scheduler, membership, hooks)
+        # An unsure record is one that the previous run never confirmed, so it shows no history.
+        only_unsure = {held.phase for held in journal.held()} == {Phase.UNSURE}
         self.readiness = Readiness(
             clock,
             membership,
             self._scheduler,
             self.eligibility,
             **readiness_timing(config, listed),
-            new=not journal.clean or {held.phase for held in journal.held()} == {Phase.UNSURE},
+            new=not journal.clean or only_unsure,
         )
         self.failback = Failback(
             config, hooks, self.eligibility, self.cluster_view, journal, membership, self._claims_in
@@ -145,10 +150,10 @@ class Reconciler:
             config.id, clock, self._scheduler, journal, runner, self.replacements
         )
         self._overlap = Overlap(self.systems, self.orphaned, hooks)
+        barriers = LeaseBarriers(self.systems, self.cluster_view.newest)
+        # Of several obstacles to a data point, the first that was added is reported.
         self.cluster_view.add_obstacle(self._overlap.obstacle, self._overlap.concerns, always=True)
-        self.cluster_view.add_obstacle(
-            self._fence, lambda name: bool(self._fenced(name)), always=True
-        )
+        self.cluster_view.add_obstacle(barriers.obstacle, barriers.concerns, always=True)
         self._succession = Succession(config, self.systems, self.cluster_view)
         self.former_holders = FormerHolders(config, clock, membership, journal)
         self.cluster_view.add_obstacle(
@@ -159,14 +164,18 @@ class Reconciler:
             config, clock, self.cluster_view, journal, watch=self.mismatch
         )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
-        answered = tracker.last_direct_ack
-        monitored = membership.detector.monitors
         self._reannouncer = Reannouncer(
-            self.systems, self.cluster_view, clock, answered, config, monitored
+            self.systems,
+            self.cluster_view,
+            clock,
+            answered=tracker.last_direct_ack,
+            config=config,
+            monitored=membership.detector.monitors,
         )
-        self._ending: frozenset[str] = frozenset()  # systems that `prepare` found not yet empty
-        self._histories: dict[str, QuarantineHistory] = {}  # from `prepare` to `switch`
-        self._vacated: Callable[[], None] = lambda: None
+        self._outgoing: frozenset[str] = frozenset()  # those that `prepare` found not yet empty
+        self._on_vacated: Callable[[], None] = lambda: None  # called when one of them is empty
+        # The quarantine histories by new system, which `prepare` collects for `switch`.
+        self._histories: dict[str, QuarantineHistory] = {}
 
     def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
         """Create the reconciler for one system."""
@@ -201,17 +210,17 @@ class Reconciler:
         self.former_holders.switch(config)
         self.replacements.switch(config.systems, hooks)
         quarantines = {name: system.quarantine for name, system in self.systems.items()}
-        self._histories = inheritances(quarantines, config)
-        ending = [system for system in self.systems.values() if not outlives(system, config)]
-        for system in ending:
+        self._histories = inheritances(quarantines, config)  # before any system is removed
+        outgoing = [system for system in self.systems.values() if not outlives(system, config)]
+        for system in outgoing:
             if not system.holdings:
-                if system.system.name in config.me.systems:
+                if system.system.name in config.me.systems:  # `switch` recreates it
                     system.quarantine.retire()
                 system.stop()
                 del self.systems[system.system.name]
                 self._grants.retire(system.system.name)
-        not_empty = [system for system in ending if system.holdings]
-        self._ending = frozenset(system.system.name for system in not_empty)
+        not_empty = [system for system in outgoing if system.holdings]
+        self._outgoing = frozenset(system.system.name for system in not_empty)
         return interim(config, hooks, not_empty)
 
     def switch(self, config: Config, hooks: Hooks, vacated: Callable[[], None]) -> None:
@@ -221,26 +230,16 @@ class Reconciler:
         :param vacated: called when an outgoing system is empty and `prepare` must be called again.
         """
         self._config = config
-        self._vacated = vacated
-        histories = self._histories
-        self._histories = {}
+        self._on_vacated = vacated
         listed = [config.systems[name] for name in hooks]
+        # The shared parts that the systems use switch before them.
         abandoned = self.cluster_view.switch(config)
         leaving = self.readiness.leaving
         self.eligibility.switch(hooks)
         self.readiness.switch(**readiness_timing(config, listed))
         self._conflict_check.switch(propagation_time(config, listed))
-        with self._journal.batch():
-            for system in listed:
-                name = system.name
-                if name in self.systems:
-                    self.systems[name].switch(config, hooks[name], leaving=leaving)
-                else:
-                    self.systems[name] = self._create_system(system, hooks[name])
-                    self.systems[name].remember((), complete=True, adopt=leaving)  # no cleanup
-                    self.systems[name].quarantine.inherit(histories.get(name))
-        for name in sorted(self.systems):  # reorder in place, because other parts share the dict
-            self.systems[name] = self.systems.pop(name)
+        self._switch_systems(listed, hooks, leaving=leaving)
+        # The other parts follow, because several read the systems' new settings and claims.
         self.failback.switch(config, hooks)
         self.pauses.switch({system.name: system for system in listed})
         self.roles.switch(config)
@@ -253,6 +252,23 @@ class Reconciler:
         self.mismatch.switch(config)
         self._scheduler.ask()
 
+    def _switch_systems(self, listed: Iterable[System], hooks: Hooks, *, leaving: bool) -> None:
+        """Reconfigure the systems that have a reconciler, and create one for each of the others."""
+        histories = self._histories
+        self._histories = {}
+        with self._journal.batch():
+            for system in listed:
+                name = system.name
+                if name in self.systems:
+                    self.systems[name].switch(self._config, hooks[name], leaving=leaving)
+                else:
+                    self.systems[name] = self._create_system(system, hooks[name])
+                    # `adopt` skips the initial cleanup, which a leaving node does not need.
+                    self.systems[name].remember(recorded=(), complete=True, adopt=leaving)
+                    self.systems[name].quarantine.inherit(histories.get(name))
+        for name in sorted(self.systems):  # reorder in place, because other parts share the dict
+            self.systems[name] = self.systems.pop(name)
+
     def start(self, ticket: RestartTicket | None = None) -> None:
         """Claim the resources that a previous run may have left, and subscribe to changes.
 
@@ -264,6 +280,7 @@ class Reconciler:
             for name, system in self.systems.items():
                 adopt = ticket is not None and name not in ticket.unsure
                 system.remember(recorded[name], complete=self._journal.clean, adopt=adopt)
+        # These parts start from the restored claims and records.
         self.roles.switch(self._config)
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
@@ -278,7 +295,7 @@ class Reconciler:
         self._grants.on_changed(self._lease_changed)
         if self.voter_poll is not None:
             self.voter_poll.observers.append(self._poll_changed)
-        self.readiness.update()
+        self.readiness.update()  # the quorum may have been reached before the subscription
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume before `start`."""
@@ -327,20 +344,6 @@ class Reconciler:
 
     def _claims_in(self, name: str) -> Mapping[str, Phase]:
         return self.systems[name].claims() if name in self.systems else {}
-
-    def _fenced(self, name: str) -> frozenset[str]:
-        """Return the data points of a system that wait for the end of an earlier lease."""
-        return self.systems[name].system.fenced if name in self.systems else frozenset()
-
-    def _fence(self, name: str, datum: str) -> str | None:
-        """Return why a data point is blocked by `_fenced`, or None if it is not."""
-        is_fenced = datum in self._fenced(name)
-        if not is_fenced or self.cluster_view.newest.is_fence_lifted(name, datum):
-            return None
-        return (
-            "a lease from an earlier configuration may not have expired yet, or too few nodes"
-            " answer over TCP to record that it has"
-        )
 
     @property
     def holds_outdated(self) -> bool:
@@ -412,7 +415,7 @@ class Reconciler:
         """Release everything regardless of placement; the result fires when no claim is left."""
         self.readiness.leave()
         emptied: Deferred[None] = Deferred()
-        self._emptied.append(emptied)
+        self._release_waiters.append(emptied)
         return emptied
 
     def _member_changed(self, change: Change) -> None:
@@ -434,7 +437,7 @@ class Reconciler:
             self._scheduler.ask()  # the alarm names a revision, which is published after the rank
 
     def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
-        """Notify the next owners of a peer's releases if its configuration may lack them (R7)."""
+        """Pass an outdated peer's releases on to the next owners, which it may not know (R7)."""
         if change.record is None or not rank(change.record) < self.cluster_view.ranks.own:
             return
         claims = change.claims or {}
@@ -460,6 +463,7 @@ class Reconciler:
             self._had_quorum = self._membership.has_quorum
             ticket = self._ticket
             self._ticket = None
+            # The first quorum after a timely graceful restart is exempt: no peer has taken over.
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
                 self._reannouncer.repeat()
         self.readiness.update()
@@ -502,7 +506,11 @@ class Reconciler:
         self._scheduler.ask()
 
     def _run_pass(self) -> None:
-        """Run one reconciliation pass; the module's docstring explains the order."""
+        """Run one pass, in which each step uses the result of the one before.
+
+        Eligibility determines the placement, and that the decisions. Their claims are journaled and
+        then published before any hook starts (R2), so a crash leaves at worst a needless claim.
+        """
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
         self._update_eligibility()
@@ -521,21 +529,22 @@ class Reconciler:
         if self.readiness.open or self.readiness.leaving:
             self.orphaned.act()
         for system in self.systems.values():
-            system.run_hooks()
+            system.run_hooks()  # it applies R1 itself, with the readiness of this pass
         self._report_emptied()
 
     def _report_emptied(self) -> None:
         """Notify the callers of `switch` and `release_all` that wait for releases."""
-        if any(not self.systems[name].holdings for name in self._ending):
-            self._ending = frozenset()
-            self._timers.ensure(0, self._vacated)
-        if self._emptied and not self.claims():
-            emptied = self._emptied
-            self._emptied = []
-            for waiting in emptied:
-                waiting.callback(None)
+        if any(not self.systems[name].holdings for name in self._outgoing):
+            self._outgoing = frozenset()
+            self._timers.ensure(0, self._on_vacated)
+        if self._release_waiters and not self.claims():
+            waiters = self._release_waiters
+            self._release_waiters = []
+            for waiter in waiters:
+                waiter.callback(None)
 
     def _start_hooks(self) -> None:
+        """Start queued hooks between passes, when the systems may not know of a lost quorum."""
         self._membership.check_stall()
         if self.readiness.open:
             for system in self.systems.values():
@@ -578,7 +587,7 @@ class Reconciler:
         crowded = [name for name, system in self.systems.items() if system.crowded]
         if self._claim_batcher.should_publish(self._membership.own.claims, claims, crowded):
             self._membership.own.amend(claims=claims, concerns=frozenset(concerned))
-        self._grants.act()
+        self._grants.act()  # the lease client sends its requests and releases
         for member, question in self._conflict_check.questions().items():
             self._membership.consult(member).addCallback(self._answered, member, question)
 
@@ -618,7 +627,8 @@ def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> t
         reconciler.system.name: replace(reconciler.system, data=(), special={})
         for reconciler in left
     }
-    for name, system in emptied.items():  # a fenced release needs renewals to its end (E13)
+    # With a watchdog device, a release needs renewals until it ends, from the new voters (E13).
+    for name, system in emptied.items():
         if system.fence is not None and name in config.systems and config.systems[name].voters:
             emptied[name] = replace(system, voters=config.systems[name].voters)
     me = replace(config.me, systems=tuple(sorted({*config.me.systems, *emptied})))
@@ -637,7 +647,7 @@ def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any
         "delay": _delay(systems),
         "timeout": config.ping_timeout,
         "patience": 2 * (config.ping_timeout + config.gossip_interval),
-        "large": len(config.servers) > SMALL + 1,
+        "large": _is_large(config),
     }
 
 
@@ -652,11 +662,16 @@ def pass_pause(config: Config, membership: ClusterMembership) -> float:
     In a large cluster, peers' changes can ask for a pass with every datagram. A node that lags, or
     may not act anyway, handles them in batches. Leases have deadlines, and are never delayed.
     """
-    if len(config.servers) <= SMALL + 1 or membership.own.record.status == Status.LEAVING:
+    if not _is_large(config) or membership.own.record.status == Status.LEAVING:
         return 0.0
     pause = max(membership.backoff(), 0.0 if membership.ready else BACKOFF)
     pause *= max(1.0, len(config.servers) / PASS_SCALE)
     return 0.0 if any(config.systems[name].exclusive for name in config.me.systems) else pause
+
+
+def _is_large(config: Config) -> bool:
+    peers = len(config.servers) - 1
+    return peers > SMALL
 
 
 def _delay(systems: Iterable[System]) -> float:

@@ -33,6 +33,8 @@ class Situations:
         even if no other can: it could not drop the claim again.
     :param excluded: whether this node must not serve, even without quorum or a next owner.
     :param ready: whether it has quorum and is ready, even if its own health is still unknown.
+    :param _steps: the cached decisions, by all of their inputs.
+    :param _summaries: the cached `RivalClaims`, by the peers' claims that they summarize.
     :param voter_poll: confirms that the next owner of an exclusive data point can get a lease.
     """
 
@@ -58,16 +60,20 @@ class Situations:
         checked = self.conflict_check.is_complete(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, self._rivals(datum), permitted, checked))
-        if permitted and holding.phase is Phase.UNSURE and self._waits(datum, holding):
+        if permitted and holding.phase is Phase.UNSURE and self._awaits_readiness(datum, holding):
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
-        planning = self.cluster_view.caretaking.may_acquire(name, datum)
-        claims_key = planning, *claimants, *claimants.values()
+        may_acquire = self.cluster_view.caretaking.may_acquire(name, datum)
+        claims_key = may_acquire, *claimants, *claimants.values()
         rivals = self._summaries.get(claims_key)
         if rivals is None:
             rivals = self._rivals(datum)
             self._summaries[claims_key] = rivals
         owner = placement.next_owner(datum)
+        # This stands for `heir_ready`: the next owner's claim, or for a replica, its replacement.
+        heir = claimants.get(owner) if owner else self._replaced(datum, holding)
+        precedence = self.cluster_view.precedence
+        hidden_rival = None if may_acquire else precedence.hidden_rival(name, datum, holding.phase)
         key = (  # every per-data-point input of `_situation`
             holding.phase,
             holding.started,
@@ -78,10 +84,10 @@ class Situations:
             datum in placement.wanted,
             datum in placement.provisional,
             owner,
-            claimants.get(owner) if owner else self._replaced(datum, holding),
+            heir,
             rivals,
-            planning,
-            not planning and self.cluster_view.precedence.hidden_rival(name, datum, holding.phase),
+            may_acquire,
+            hidden_rival,
             permitted,
             checked,
         )
@@ -113,16 +119,17 @@ class Situations:
         if holding.phase not in (None, Phase.UNSURE) or not view.cohosts.of(name):
             return False
         claims = view.claims(name, datum)
-        # A node that releases everything cannot wait, so it uses its own record.
-        patient = not (self.ending and holding.recorded)
+        # A cohost may be about to serve it. A node that releases everything cannot wait to find
+        # out, so it trusts its own record that the VIP is its own.
+        can_wait = not (self.ending and holding.recorded)
         for id in view.cohosts.sharing(table.down(datum, holding)):
             unknown = id in claims and claims[id] is None
-            coming = unknown or self.placement.owners.get(datum) == id
-            if claims.get(id) in SERVING or (patient and coming):
+            may_serve_soon = unknown or self.placement.owners.get(datum) == id
+            if claims.get(id) in SERVING or (can_wait and may_serve_soon):
                 return True
         return False
 
-    def _waits(self, datum: str, holding: Holding) -> bool:
+    def _awaits_readiness(self, datum: str, holding: Holding) -> bool:
         """Recognize, without summarizing all rivals, an unsure claim that must wait for readiness.
 
         When a new cluster starts, every node has such a claim on every data point.
@@ -134,6 +141,7 @@ class Situations:
 
     @cached_property
     def _uniform(self) -> bool:
+        """True if no obstacle or group sets data points apart, so that steps can be cached."""
         return self.cluster_view.uniform(self.system.name)
 
     def _rivals(self, datum: str) -> RivalClaims:
@@ -152,10 +160,13 @@ class Situations:
         cluster_view = self.cluster_view
         placement = self.placement
         name = self.system.name
+        # Without leases, two nodes may claim at once; that is settled before `alive` starts (R2).
         may_conflict = _is_idle(holding) and checks_conflicts(self.system)
-        assigned = datum in placement.wanted or (datum in placement.provisional and rivals.vacant)
+        stands_in = datum in placement.provisional and rivals.vacant
+        assigned = datum in placement.wanted or stands_in
         hidden_rival = cluster_view.precedence.hidden_rival(name, datum, holding.phase)
         loses_tie = may_conflict and not (rivals.blocked or rivals.first)
+        has_given_way = (name, datum) in cluster_view.yielded  # R12
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -165,7 +176,7 @@ class Situations:
             wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
             acting=self.acting or (rivals.served and self._yields(holding)),
             planning=cluster_view.caretaking.may_acquire(name, datum),
-            ending=self.ending or self.excluded or (name, datum) in cluster_view.yielded,
+            ending=self.ending or self.excluded or has_given_way,
             contested=rivals.contested,
             blocked=rivals.blocked or (may_conflict and rivals.contested),
             served_elsewhere=rivals.served or hidden_rival is not HiddenRival.NONE,
@@ -190,12 +201,13 @@ class Situations:
 
     @cached_property
     def _voters_allow_handover(self) -> bool:
+        """True unless a working owner must stay, because the next one might get no lease."""
         if self.voter_poll is None or not self.cluster_view.waits_for_voters(self.system.name):
             return True
         return self.voter_poll.confirm(self.system)
 
     def _replaced(self, datum: str, holding: Holding) -> bool:
-        """Return False for a surplus replica that must stay until a peer has one."""
+        """Return True, except for a surplus replica that must stay until a peer has one."""
         surplus = holding.phase is Phase.HELD and datum not in self.placement.wanted
         if self.system.type in ONE_OWNER or not surplus:
             return True

@@ -5,6 +5,9 @@ reconciler never waits for these programs.
 
 A *release duty* is the stored obligation to run `on_release` for a resource. It records the
 program, so that it outlasts a crash and the removal of the system.
+
+A `Resource` is a system and a *member* of one of its data points, such as one VIP of a group. A
+*setting* is the name of a hook: `ACQUIRE` or `RELEASE`.
 """
 
 from __future__ import annotations
@@ -33,9 +36,12 @@ from flip.reconciler.replacements import Hooks
 ACQUIRE = "on_acquire"
 RELEASE = "on_release"
 STARTUP_GRACE = 3.0  # seconds for a starting node to regain a resource without `on_release`
+_MEMBERS_SHOWN = 5  # members that a message names
 RULES = QueueRules(AlarmCode.STATE_HOOK_FAILED, backlog=1, retries=True)
 
-_Job = Job[str]  # its item is a member, and its subject and lane are the system
+# A job's lane and subject are the system, its topic is the resource, its item is the member, and
+# its state is the setting.
+_Job = Job[str]
 
 _log = Logger()
 
@@ -64,7 +70,7 @@ class StateHooks:
         self._node = node
         self._clock = clock
         self._journal = journal
-        self._held: Mapping[Resource, str] = ownership.held
+        self._held: Mapping[Resource, str] = ownership.held  # a live view; values are data points
         self._programs: dict[tuple[str, str], Hook] = {}  # by system and setting
         self._duties = {(duty.system, duty.member): duty for duty in journal.release_duties}
         self._listing = NO_SYSTEMS
@@ -109,26 +115,36 @@ class StateHooks:
         :param adopted: it ended in a graceful restart, and this run holds the same resources.
         """
         self._configure(config, hooks)
-        if complete or (adopted and self._resumed is not None):
+        missed_calls_known = complete or (adopted and self._resumed is not None)
+        if missed_calls_known:
             self._resume_calls()
         else:
-            self._mark(self._duties, STARTUP_GRACE)
-            self._mark(self._held)
+            self._mark(self._duties, delay=STARTUP_GRACE)
+            self._mark(self._held)  # this replaces the delayed jobs of what is already held
         failed = [job for job in self._recorded_failures() if self._queue.awaits(job.topic)]
         self._queue.resume(failed, self._save)
 
     def _recorded_failures(self) -> Iterator[_Job]:
         """Yield the previous run's failed calls that would still report the present state."""
-        for system, setting, error, (member,), _ in self._journal.failures(RULES.alarm):
+        for failure in self._journal.failures(RULES.alarm):
+            system = failure.subject
+            (member,) = failure.about
             resource = system, member
-            if setting == self._setting(resource) and self._program(resource):
-                yield Job(system, resource, system, setting, member, error=error)
+            if failure.state == self._setting(resource) and self._program(resource):
+                yield Job(
+                    lane=system,
+                    topic=resource,
+                    subject=system,
+                    state=failure.state,
+                    item=member,
+                    error=failure.error,
+                )
 
     def _resume_calls(self) -> None:
         """Queue the previous run's pending calls, and drop the duties that it has fulfilled."""
         if self._resumed is not None:
             for system, member, due, failures in self._resumed.calls:
-                self._mark([(system, member)], due - self._clock.seconds(), failures)
+                self._mark([(system, member)], delay=due - self._clock.seconds(), failures=failures)
         self._duties = {
             resource: duty
             for resource, duty in self._duties.items()
@@ -170,7 +186,7 @@ class StateHooks:
     async def stop(self, limit: float | None = None) -> None:
         """Release everything; the next start completes the rest. See `ProgramQueue.drain`."""
         held = self._held
-        self._held = {}
+        self._held = {}  # from now on, nothing counts as held, whatever `ownership` says
         for system, member in held:
             self._changed(system, (member,))
         await self._queue.drain(limit)
@@ -190,8 +206,13 @@ class StateHooks:
         return self._listing.lanes(job.subject, (job.item,))
 
     def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
-        """Select the members for one call: new changes first, and of those the releases."""
+        """Select the jobs for one call: new changes first, and of those the releases.
+
+        :param ready: the due jobs of one system.
+        :returns: the selected jobs and their call; jobs that have no program end without one.
+        """
         system = ready[0].subject
+        # The duty is stored before `on_acquire` runs, so that a crash cannot lose the release.
         held = (job for job in ready if _resource(job) in self._held)
         self._owe(system, {job.item: self._held[_resource(job)] for job in held})
         if without_program := [job for job in ready if not self._program(_resource(job))]:
@@ -203,7 +224,7 @@ class StateHooks:
 
     def ended(self, jobs: Sequence[_Job]) -> None:
         """Record the releases that succeeded, and repeat what a release may have undone."""
-        called = [job for job in jobs if job.succeeded or job.error]
+        called = [job for job in jobs if job.succeeded or job.error]  # the others had no program
         if called and not called[0].error:
             _log.info(
                 "{system}: {setting} succeeded for {members}",
@@ -226,12 +247,14 @@ class StateHooks:
 
     def describe(self, jobs: Sequence[_Job]) -> str:
         """Name a call by its system, setting and members."""
-        return f"{jobs[0].subject}: {jobs[0].state} {few([job.item for job in jobs], 5)}"
+        return (
+            f"{jobs[0].subject}: {jobs[0].state} {few([job.item for job in jobs], _MEMBERS_SHOWN)}"
+        )
 
     def explain(self, failed: Sequence[_Job]) -> str:
         """Return the alarm message for one system."""
         first = failed[0]
-        members = few([job.item for job in failed], 5)
+        members = few([job.item for job in failed], _MEMBERS_SHOWN)
         return f"{first.subject}: a state hook fails for {members} ({first.state}: {first.error})"
 
     def _configure(self, config: Config, hooks: Hooks) -> set[tuple[str, str]]:
@@ -244,7 +267,8 @@ class StateHooks:
             if setting in (ACQUIRE, RELEASE)
         }
         self._listing = ResourceListing.of(config) if self._in_use else NO_SYSTEMS
-        changed = {key for key, _ in before.items() ^ self._programs.items()}
+        differing = before.items() ^ self._programs.items()  # added, removed or replaced
+        changed = {key for key, _ in differing}
         for system in hooks:
             if (system, RELEASE) in changed:
                 self._owe(system, self._members_to_release(config, system))
@@ -269,6 +293,7 @@ class StateHooks:
 
     @property
     def _in_use(self) -> bool:
+        """True if any state hook is configured, owed or unfinished."""
         return bool(self._programs or self._duties or not self.idle)
 
     def _setting(self, resource: Resource) -> str:
@@ -276,8 +301,10 @@ class StateHooks:
         return ACQUIRE if resource in self._held else RELEASE
 
     def _program(self, resource: Resource) -> Hook | None:
+        """Return the configured `on_acquire` if a resource is held, or else the owed release."""
         if resource in self._held:
-            return self._programs.get((resource[0], ACQUIRE))
+            system, _ = resource
+            return self._programs.get((system, ACQUIRE))
         duty = self._duties.get(resource)
         return Hook.of_record(duty.program) if duty else None
 
@@ -292,6 +319,7 @@ class StateHooks:
         )
         if any(job is not None and job.state == ACQUIRE for job in running_for_lost):
             # If it finished after the next owner's call, it would draw the traffic back here.
+            # The process serves several members, so all of them need a new call.
             self._mark(_resource(job) for job in self._queue.running if job.subject == system)
             self._queue.kill(system)
 
@@ -314,9 +342,9 @@ class StateHooks:
 
     def _batch(self, fresh: Sequence[_Job]) -> list[_Job]:
         """Select the jobs for one call: releases first, with one program, and up to a size."""
-        first = min(fresh, key=lambda job: job.state == ACQUIRE)
+        first = next((job for job in fresh if job.state != ACQUIRE), fresh[0])
         kind = (first.state, self._program(_resource(first)))
-        size = 0
+        size = 0  # bytes; the members and data points must fit into environment variables
         batch: list[_Job] = []
         for job in fresh:
             resource = _resource(job)

@@ -5,6 +5,9 @@ claims, and takes the next step from `flip.reconciler.decision`, one hook at a t
 
 To *mark* a data point is to queue it for a decision. In each pass, `Reconciler` calls `update`,
 then `consider`, then publishes the claims, and only then calls `run_hooks`.
+
+A `Holding` is the local state of one data point; no hook starts while its `retry` timer is set. A
+*cleanup* runs `down` without a claim, in case a previous run has left the resource behind (R4).
 """
 
 from __future__ import annotations
@@ -64,7 +67,7 @@ class SystemReconciler:
     :param conflict_check: detects concurrent claims in systems without leases.
     :param verify_runner: runs the `verify` hook; differs from `runner` in exclusive systems.
     :ivar acting: whether this node may acquire and release resources (R1).
-    :ivar ending: whether this node is releasing everything.
+    :ivar ending: whether this node is releasing everything, because it is isolated or leaving.
     :ivar has_quorum: whether this node has quorum.
     :ivar dropped: the data points whose claims were dropped since claims were last published.
     :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
@@ -91,7 +94,7 @@ class SystemReconciler:
         self.acting = False
         self.ending = False
         self.has_quorum = False
-        self._releases = False  # the placement or R7 makes this node release everything
+        self._gives_up_all = False  # like `ending`, but due to the placement or R7
         self._excluded = False  # this node must not serve, even without a next owner
         self._ready = False  # like `acting`, but regardless of its health and the placement
         self.dropped: list[str] = []
@@ -132,10 +135,10 @@ class SystemReconciler:
         system = config.systems[self.system.name]
         was_replicated = not self.single_owner
         if (system, hooks) != (self.system, self._resource_table.hooks):
-            repaired = hooks["down"].runnable and not self.hooks["down"].runnable
+            down_is_back = hooks["down"].runnable and not self.hooks["down"].runnable
             self._configure(system)
             self._resource_table.switch(system, hooks, leaving=leaving)
-            if repaired and not (leaving or self.ending or system.exclusive):
+            if down_is_back and not (leaving or self.ending or system.exclusive):
                 self._postpone_releases()
             self._verifier.switch()
             self.quarantine.switch()
@@ -214,7 +217,8 @@ class SystemReconciler:
     def remember(self, recorded: Sequence[Held], *, complete: bool, adopt: bool = False) -> None:
         """Claim what a previous run may have left (R4, R9), and start verification."""
         if self.system.exclusive:
-            # It releases every data point first, unless a graceful restart has left no record.
+            # No lease survives a restart, so every data point is claimed as unsure and released
+            # first, unless a graceful restart has left no record.
             complete = complete and adopt and not recorded
         self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
@@ -229,13 +233,15 @@ class SystemReconciler:
         before = self._gates
         # This node's health must be known, and reflected in the placement.
         health_known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
-        keeps = self._cluster_view.keeps_unconfirmed(self.system.name)
+        keeps_primary = self._cluster_view.keeps_unconfirmed(self.system.name)  # R11
         self._ready = readiness.open
-        self.acting = self._ready and (health_known or keeps)
+        self.acting = self._ready and (health_known or keeps_primary)
         self.has_quorum = readiness.has_quorum
         self._excluded = state is EligibilityState.EXCLUDED
         gives_way = self._cluster_view.precedence.yields_system(self.system.name)
-        self._releases = (self.placement.candidates.releases or gives_way) and not self._excluded
+        self._gives_up_all = (
+            self.placement.candidates.releases or gives_way
+        ) and not self._excluded
         self._update_ending(readiness)
         if self._gates != before:
             self.mark_all()
@@ -243,7 +249,7 @@ class SystemReconciler:
     @property
     def _gates(self) -> tuple[bool, ...]:
         """The flags on which the decisions for all data points depend."""
-        return self._ready, self.acting, self.ending, self._releases, self._excluded
+        return self._ready, self.acting, self.ending, self._gives_up_all, self._excluded
 
     def _update_ending(self, readiness: Readiness) -> None:
         """Update whether this node releases everything, because it is isolated or leaving."""
@@ -281,7 +287,8 @@ class SystemReconciler:
     def mark_all(self) -> None:
         """Queue every data point that this node wants or has state for."""
         mine = self.placement.wanted | self.placement.provisional | self.holdings.keys()
-        self.mark((*filter(mine.__contains__, self.system.data), *self.holdings))
+        in_order = filter(mine.__contains__, self.system.data)
+        self.mark((*in_order, *self.holdings))  # holdings may no longer be configured
 
     def announce(self, data: Iterable[str]) -> None:
         """Run `alive` again for the given data points that are held, to update neighbours (R6)."""
@@ -400,33 +407,31 @@ class SystemReconciler:
         paced = self._paced
         if paced and self._hook_queue.full:
             return
-        now = self._situations()
-        due = self._due.take(ask=not paced)
+        situations = self._situations()
+        due = self._due.take(ask=not paced)  # if paced, `run_hooks` schedules the next pass
         for has_state, data in groupby(due, self.holdings.__contains__):
             if has_state:
-                self._consider_known(data, now)
+                self._consider_known(data, situations)
             else:
-                self._consider_new(data, now)
+                self._consider_new(data, situations)
 
     @property
     def _paced(self) -> bool:
         """True if decisions wait while the provider is busy, because they would only delay it."""
         return self._attempts.provided and not self.system.exclusive
 
-    def _consider_new(self, data: Iterable[str], now: Situations) -> None:
+    def _consider_new(self, data: Iterable[str], situations: Situations) -> None:
         """Decide on data points without local state, which can only be claimed or left alone."""
         wanted = self.wanted
         provisional = self.placement.provisional
         blank = Holding()
-        waiting = self.overlapped if self.system.units else ()
-        # A data point that is neither wanted nor present needs no decision, so it is seldom marked.
-        # In a large cluster, that is most of them.
+        waiting = self.overlapped if self.system.units else ()  # as in `_consider`
         due = [
             datum
             for datum in data
             if (datum in wanted or datum in provisional) and datum not in waiting
         ]
-        for step, run in groupby(due, lambda datum: now.step(datum, blank)):
+        for step, run in groupby(due, lambda datum: situations.step(datum, blank)):
             if step not in CLAIMING:
                 continue
             claimed = list(run)
@@ -437,37 +442,37 @@ class SystemReconciler:
                 for datum in claimed:
                     self._ask(datum)
 
-    def _consider_known(self, data: Iterable[str], now: Situations) -> None:
+    def _consider_known(self, data: Iterable[str], situations: Situations) -> None:
         """Decide on data points that have local state, whether or not a hook is running."""
         holdings = self.holdings
         for datum in data:
             holding = holdings[datum]
             if holding.running is None:
-                self._consider(datum, holding, now)
+                self._consider(datum, holding, situations)
             elif holding.running == CHECK:
-                self._interrupt(datum, holding, now)
+                self._interrupt(datum, holding, situations)
             else:
                 holding.overtake()  # the data point is marked again when the hook finishes
                 starting = self._attempts.starts_units(datum)
                 if holding.running == "alive" and self._permit.lapsed(datum):
                     self._permit.kill(datum)
-                elif starting and now.ends_start(datum, holding):
+                elif starting and situations.ends_start(datum, holding):
                     self._attempts.abandon(datum)
 
-    def _interrupt(self, datum: str, holding: Holding, now: Situations) -> None:
+    def _interrupt(self, datum: str, holding: Holding, situations: Situations) -> None:
         """Cancel a running verification if the data point needs a different action."""
-        meanwhile = Step.TAKE if holding.phase is Phase.TAKING else Step.REST
-        if now.step(datum, holding) is not meanwhile:
+        undisturbed_step = Step.TAKE if holding.phase is Phase.TAKING else Step.REST
+        if situations.step(datum, holding) is not undisturbed_step:
             self._verifier.end(datum)  # this marks the data point again
 
-    def _consider(self, datum: str, holding: Holding, now: Situations) -> None:
+    def _consider(self, datum: str, holding: Holding, situations: Situations) -> None:
         """Take the next step for a data point that has no hook running."""
         if datum in self.overlapped and self.system.units and not holding.recorded:
             return  # only the `down` of its former name knows what must stop first
-        step = now.step(datum, holding)
-        runnable = now.equipped or holding.outdated is not None
+        step = situations.step(datum, holding)
+        runnable = situations.equipped or holding.outdated is not None  # with its own `down`
         table = self._resource_table
-        if step is Step.RELEASE and now.left_to_cohost(datum, holding, table):
+        if step is Step.RELEASE and situations.left_to_cohost(datum, holding, table):
             step = Step.WITHDRAW  # `down` could remove the VIP of a peer on this host
             holding.defer_cleanup()
         if step in CLAIMING:
@@ -479,7 +484,7 @@ class SystemReconciler:
             self.mark((datum,))
         elif self._announcing(datum, holding) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.ALIVE)
-        elif runnable and now.cleanable(datum, holding, table) and holding.retry is None:
+        elif runnable and situations.cleanable(datum, holding, table) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
 
     def _acquire(self, datum: str, holding: Holding, step: Step) -> None:
@@ -499,7 +504,7 @@ class SystemReconciler:
             self.mark((datum,))  # no peer to consult: proceed once the claim is published
 
     def _situations(self) -> Situations:
-        ending = self.ending or (self._releases and self.acting)
+        ending = self.ending or (self._gives_up_all and self.acting)
         table = self._resource_table
         return Situations(
             self.system,
@@ -507,8 +512,8 @@ class SystemReconciler:
             self.placement,
             self._conflict_check,
             self._permit,
-            self.acting,
-            ending,
+            acting=self.acting,
+            ending=ending,
             equipped=table.equipped,
             excluded=self._excluded,
             ready=self._ready,
@@ -523,8 +528,9 @@ class SystemReconciler:
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
-        keeps = holding.adopted or (self.has_quorum and datum in self.wanted)
-        return self.acting or keeps or holding.error is not None
+        stays_here = self.has_quorum and datum in self.wanted
+        is_retry = holding.error is not None
+        return self.acting or holding.adopted or stays_here or is_retry
 
     def _release(self, datum: str, holding: Holding) -> None:
         """Claim a data point as releasing, and queue its `down`."""
@@ -563,15 +569,16 @@ class SystemReconciler:
         """Start `alive` and `down` hooks; those of the provider as one batch, where possible."""
         together: list[Job] = []
         unrecorded: list[str] = []
-        now = self._situations()
+        situations = self._situations()
         holdings = self.holdings
         provided = self._attempts.provided
+        # The provider releases faster than a next owner acquires, so the `Handover` limits it.
         downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
         for datum in self._hook_queue.ready(together, downs):
             holding = holdings.get(datum)
             if holding is None or holding.running is not None or holding.retry is not None:
                 continue
-            event = self._event(datum, holding, now)
+            event = self._event(datum, holding, situations)
             if event is None:
                 self.mark((datum,))
             elif event == "alive" and self._journal.is_recording(self.system.name, datum):
@@ -579,20 +586,20 @@ class SystemReconciler:
             elif provided and holding.outdated is None and holding.error is None:
                 together.append((event, datum, holding))
             else:
-                self._begin(self._run(event, datum, holding), 1)
+                self._begin(self._run(event, datum, holding), count=1)
         if unrecorded:
             self._journal.progressed().addCallback(lambda _: self.mark(unrecorded))
         if together:
-            self._begin(self._run_together(together), len(together))
+            self._begin(self._run_together(together), count=len(together))
 
-    def _event(self, datum: str, holding: Holding, now: Situations) -> str | None:
+    def _event(self, datum: str, holding: Holding, situations: Situations) -> str | None:
         """Return the hook event that is needed now, which may differ from the one queued."""
-        step = now.step(datum, holding)
+        step = situations.step(datum, holding)
         acquires = step is Step.TAKE and holding.phase is Phase.TAKING
         if acquires or (step is Step.REST and self._announcing(datum, holding)):
             return "alive"
         releases = step is Step.RELEASE and holding.phase is Phase.RELEASING
-        if releases or now.cleanable(datum, holding, self._resource_table):
+        if releases or situations.cleanable(datum, holding, self._resource_table):
             return "down"
         return None
 
@@ -627,13 +634,13 @@ class SystemReconciler:
 
     def _ended(self, outcomes: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
         """Record hook results, and mark the data points that need a new decision."""
-        gone = []
+        released = []
         due = []
         for outcome, (_, datum, holding) in zip(outcomes, jobs, strict=True):
             if outcome is AttemptResult.HELD:
                 self._became_active(datum, holding)
             elif outcome is AttemptResult.GONE:
-                gone.append(datum)
+                released.append(datum)
                 self._drop(datum, holding)
             elif outcome is AttemptResult.FAILED:
                 self.postpone(datum, holding, pause(holding.failures))
@@ -641,7 +648,7 @@ class SystemReconciler:
             if outcome is not AttemptResult.HELD or holding.overtaken or holding.again:
                 due.append(datum)
         if not self.system.runs_programs:
-            self._handover.begin(self._awaited(gone))
+            self._handover.begin(self._awaited(released))
         self._mark_own(due)
 
     def _became_active(self, datum: str, holding: Holding) -> None:
