@@ -4,6 +4,9 @@ A topology takes the data points in configuration order, the system's servers in
 the set of eligible servers, and returns the data points that each server should hold. It is a pure
 function, with no clock, randomness or state, so nodes with the same membership view agree. To add a
 topology, write the function and register it in `TOPOLOGIES`.
+
+In `shard`, the servers form a *ring*, and a *position* or *place* is an index into it. An *item* is
+the index of a data point.
 """
 
 from __future__ import annotations
@@ -115,7 +118,8 @@ def shard(
     placement = {server: list(data[place::ring]) for place, server in enumerate(servers)}
     if len(live) < ring:
         dead = [place for place, server in enumerate(servers) if server not in eligible]
-        taken = walk(_wait(len(data), ring, dead), _room(len(data), ring, live))
+        waiting = _displaced(len(data), ring, dead)
+        taken = walk(waiting, _room(len(data), ring, live))
         for place in dead:
             placement[servers[place]] = []
         for place in live:
@@ -136,11 +140,11 @@ def _dealt(count: int, place: int, positions: int) -> int:
     return (count - place + positions - 1) // positions
 
 
-def _wait(count: int, ring: int, dead: Sequence[int]) -> list[list[int]]:
+def _displaced(count: int, ring: int, dead: Sequence[int]) -> list[list[int]]:
     """Return the displaced items that start at each ring position, in configuration order."""
     waiting: list[list[int]] = [[] for _ in range(ring)]
     for row, first in enumerate(range(0, count, ring)):
-        step = 1 + row % (ring - 1)
+        step = 1 + row % (ring - 1)  # each row starts one further, but never at its own owner
         for owner in dead:
             if first + owner < count:
                 waiting[(owner + step) % ring].append(first + owner)

@@ -72,7 +72,8 @@ def carries_over(old: Acquisition, new: Acquisition) -> bool:
     before = _place(old.config)
     after = _place(new.config)
     interfaces = {before["interface"], after["interface"]} - {None}
-    return len(interfaces) < 2 and all(
+    other_interface = len(interfaces) > 1  # None, a detected interface, matches any
+    return not other_interface and all(
         _address(member, before) == _address(member, after) for member in old.members
     )
 
@@ -136,4 +137,5 @@ def _address(member: str, place: Mapping[str, Any]) -> object:
         return place
     bits = 8 * len(address.packed)
     prefix = min(address.prefix or place["prefix"] or bits, bits)
-    return prefix, place["label"] if bits == 32 else None, str(place["virtual_mac"]).lower()
+    label = place["label"] if bits == 32 else None  # only IPv4 addresses have labels
+    return prefix, label, str(place["virtual_mac"]).lower()

@@ -107,7 +107,7 @@ class ConfigMismatchAlarm:
         """Log and record any change of the alarm."""
         ranks = self._cluster_view.ranks
         if ranks.mismatch.resumed and not ranks.differing():
-            return
+            return  # keep the previous run's alarm until all peers are known again
         alarm = self._describe() if ranks.mismatch_persists else ""
         if alarm == self.alarm:
             return

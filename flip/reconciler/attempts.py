@@ -69,7 +69,7 @@ class HookLog:
         :param duration: in seconds.
         :param due: the number of running and queued hooks, including this one.
         """
-        self._gather(due, duration)
+        self._note_end(due, duration)
         self._done[event] += 1
         if self._began is not None and not debugging():
             return
@@ -87,7 +87,7 @@ class HookLog:
 
         :returns: whether the failure was logged individually at error level.
         """
-        self._gather(due, 0.0)
+        self._note_end(due, duration=0.0)
         self._failed[event] += 1
         listed = self._began is None or self._failed.total() <= LISTED
         log = _log.error if listed else _log.debug
@@ -125,7 +125,7 @@ class HookLog:
         self._done.clear()
         self._failed.clear()
 
-    def _gather(self, due: int, duration: float) -> None:
+    def _note_end(self, due: int, duration: float) -> None:
         """Note the end of a hook, and begin a summary if more than `LISTED` are outstanding."""
         self._timers.cancel(self.idle)
         self._ended = self._clock.seconds()
@@ -143,6 +143,14 @@ class HookLog:
         return f"{text} and failed {quantity(failed, 'time')}" if failed else text
 
 
+class _RunKind(NamedTuple):
+    """The runs whose times are comparable; `RunTimes.succeeded` explains `redundant`."""
+
+    hook: Hook
+    event: str
+    redundant: bool
+
+
 class RunTimes(defaultdict[tuple[str, bool], Durations]):
     """The histograms of hook durations by event and success, and the latest time per resource.
 
@@ -153,8 +161,7 @@ class RunTimes(defaultdict[tuple[str, bool], Durations]):
     def __init__(self) -> None:
         super().__init__(Durations)
         self.failed: defaultdict[Hook, dict[str, tuple[str, ...]]] = defaultdict(dict)
-        # The seconds per member, by hook, event and whether the run was redundant.
-        self._latest: dict[tuple[Hook, str, bool], dict[str, float]] = {}
+        self._latest: dict[_RunKind, dict[str, float]] = {}  # seconds, by member
 
     def succeeded(self, call: HookCall, seconds: float, *, redundant: bool) -> None:
         """Record the run time of a hook.
@@ -165,13 +172,13 @@ class RunTimes(defaultdict[tuple[str, bool], Durations]):
         if call.event == "alive":
             self.failed.clear()  # the program works again
         if not call.hook.program.provided:
-            latest = self._latest.setdefault((call.hook, call.event, redundant), {})
+            latest = self._latest.setdefault(_RunKind(call.hook, call.event, redundant), {})
             latest.update(dict.fromkeys(call.members, seconds / len(call.members)))
 
     def known(self, hook: Hook, event: str) -> dict[str, float]:
         """Return the seconds that a hook has needed for each resource."""
-        worked = self._latest.get((hook, event, False), {})
-        redundant = self._latest.get((hook, event, True), {})
+        worked = self._latest.get(_RunKind(hook, event, redundant=False), {})
+        redundant = self._latest.get(_RunKind(hook, event, redundant=True), {})
         return {
             member: max(worked.get(member, 0), redundant.get(member, 0))
             for member in worked | redundant
@@ -353,14 +360,14 @@ class Attempts:
         # The operator may have interrupted a repair that was running when the pause began.
         pause_began = self._resource_table.paused and not was_paused
         excused = pause_began and holding.phase is Phase.HELD
-        return self._after_alive(call, holding, error, flags_before, excused)
+        return self._after_alive(call, holding, error, flags_before, excused=excused)
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
         holding.begin_alive()
         call = self._resource_table.alive(datum)
         if isinstance(self._permit, UnrestrictedPermit) and len(call.members) == 1:
-            return call
+            return call  # without a lease or a rollback, nothing needs the `down` call
         down = self._resource_table.down(datum, holding)
         self._permit.begin(datum, down)
         if holding.phase is Phase.TAKING and len(call.members) > 1:
@@ -404,6 +411,7 @@ class Attempts:
         if call.datum not in table.system.points:
             return True
         current = table.alive(call.datum)
+        # A shorter timeout cures nothing, and only `_begin` sets `undo`, so neither counts.
         return current != call._replace(timeout=min(call.timeout, current.timeout), undo=None)
 
     async def down(self, datum: str, holding: Holding) -> AttemptResult:
@@ -432,9 +440,9 @@ class Attempts:
             return AttemptResult.UNDECIDED
         if holding.phase is None:
             retry_cleanup = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
-            return (
-                AttemptResult.FAILED if retry_cleanup or holding.superseded else AttemptResult.GONE
-            )
+            # The cleanup of a superseded data point is never given up, because it may be active.
+            if not (retry_cleanup or holding.superseded):
+                return AttemptResult.GONE
         return AttemptResult.FAILED
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
@@ -444,7 +452,7 @@ class Attempts:
         if call.event == "down":
             ended = await release(self._runner, call, self._resource_table.replacements)
         elif (needed := _needed(call, holding)) is None:
-            ended = HookResult(0.0)
+            ended = HookResult(duration=0.0)
         elif needed.hook.units:
             ended = await self._start_units(needed)
         else:
@@ -459,6 +467,7 @@ class Attempts:
         """
         starting = attempt(self._runner, call)
         kill = partial(self._permit.kill, call.datum)
+        # The guard runs the hooks of an exclusive system, so only it can end one.
         guarded = self._resource_table.system.exclusive
         self._starting[call.datum] = kill if guarded else starting.cancel
         result = await starting

@@ -164,7 +164,8 @@ class ClusterView:
         self._states: dict[str, Mapping[str, EligibilityState]] = {}  # cached until one changes
         self._candidates: dict[str, Candidates] = {}  # cached together with `_states`
         self._outranked_peers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
-        self._wildcards: dict[str, dict[str, Phase | None]] = {}  # cached until any node changes
+        # The results of `unknown_claims`, cached until any node changes.
+        self._wildcards: dict[str, dict[str, Phase | None]] = {}
 
     def switch(self, config: Config) -> list[Point]:
         """Apply the new configuration, which the roster already uses.
@@ -612,7 +613,7 @@ class ClusterView:
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
-        spare = state is not EligibilityState.FIT or self.penalty(id, system)
+        spare = state is not EligibilityState.FIT or bool(self.penalty(id, system))
         if spare and state < EligibilityState.FAILING and id not in self.stand_ins(system):
             return holds  # drained, returned or demoted: the placement is about to change
         return record.status == Status.ACTIVE or holds

@@ -77,7 +77,8 @@ class Eligibility:
         self._systems = tuple(systems)
         self.exclusions: dict[Exclusion, str] = {}
         self._timers = Timers(clock)
-        # The exclusions from all systems, by cause and subject: the message and the end.
+        # The exclusions from all systems, by cause and subject: the message (None for the cause's
+        # own) and the end (None without a limit). `switch` extends them to added systems.
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
 
@@ -236,12 +237,12 @@ class Eligibility:
         """Publish the eligibility states and penalties in this node's record."""
         ineligible = self.ineligible
         penalties = {system: self.penalty(system) for system, _ in self._penalties}
-        room = PENALTY_ROOM - sum(map(penalty_size, penalties))
+        room = PENALTY_ROOM - sum(map(penalty_size, penalties))  # bytes left in the record
         for system in ineligible:
             if not self.has(ExclusionCause.SETTING, system):
                 continue
             # A harmful host setting is advertised as a drain with an additional penalty.
-            room -= penalty_size(system) + 2  # it may need 32 bits
+            room -= penalty_size(system) + 2  # two more bytes, because it may need 32 bits
             if room >= 0:  # otherwise the node ties with drained ones
                 penalties[system] = self.penalty(system) + setting_penalty(
                     self.state_without_setting(system)

@@ -180,7 +180,10 @@ def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
 
 
 def excluded_until(state: FailbackState, failback: float, view: PeerKnowledge) -> float:
-    """Return the time until which this node declares itself returned; it may be infinite."""
+    """Return the time until which this node declares itself returned.
+
+    That is infinity for no limit, and minus infinity if it is not excluded.
+    """
     if failback and state.stage is FailbackStage.WAITING:
         return state.since + failback
     undecided = (state.stage, view) in (
@@ -242,7 +245,7 @@ class Failback:
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
         self._unassigned: dict[str, FailbackState] = {}  # waits in systems taken from this node
-        self._resumed = False
+        self._resumed = False  # whether the previous run has left a memory
         self._excluded: dict[str, float] = {}  # the end of each exclusion that was imposed
 
     def memory(self) -> FailbackMemory:
@@ -292,7 +295,7 @@ class Failback:
         for name in moved:
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             self._note(name, "undrained", f"{name}: failback to {self._me}, because of 'flip move'")
-        # The first revision only records the file that the nodes run.
+        # The first revision only records the file that the nodes run, so missing it skips nothing.
         skipped = config.revision > max(1, self._revision) + 1
         self._revision = config.revision
         self.drains.switch(self._systems, skipped=skipped)
@@ -332,7 +335,16 @@ class Failback:
             state = self._inherit(name, origins)
             state = step(state, OwnHealth(eligibility, penalty, PeerKnowledge.CURRENT))
             state = step(
-                state, Peers(now, failback, PeerKnowledge.CURRENT, able, peers, serving, senior)
+                state,
+                Peers(
+                    now=now,
+                    failback=failback,
+                    view=PeerKnowledge.CURRENT,
+                    able=able,
+                    fit=peers,
+                    serving=serving,
+                    senior=senior,
+                ),
             )
             waits = excluded_until(state, failback, PeerKnowledge.CURRENT) > now + SOON
             awaited[name] = state.incumbents if waits else frozenset()
@@ -481,7 +493,8 @@ class Failback:
         """Log the beginning or the early end of a wait."""
         seconds = self._systems[name].failback
         waited = before.stage is FailbackStage.WAITING
-        if state.stage is FailbackStage.WAITING and not (waited and state.since == before.since):
+        same_wait = waited and state.since == before.since
+        if state.stage is FailbackStage.WAITING and not same_wait:
             manual = math.isinf(seconds)
             ends = "until 'flip move' or 'flip undrain'" if manual else f"for {seconds:g} s"
             names = ", ".join(sorted(state.incumbents))

@@ -316,7 +316,7 @@ class HookQueue:
         self._concurrency = concurrency
         self._stuck_after = stuck_after
         self._timers = Timers(clock)
-        self._taken: set[int] = set()  # the slots in use
+        self._slots: set[int] = set()  # those in use; each stands for one call of `begun`
         self._count = 0  # numbers the heap entries and the slots
         self._running = 0
         self._heap: list[tuple[HookPriority, int, str]] = []  # priority, number, data point
@@ -375,7 +375,7 @@ class HookQueue:
         self._running += count
         self._count += 1
         slot = self._count
-        self._taken.add(slot)
+        self._slots.add(slot)
         if not ended.called and (seconds := self._stuck_after()) is not None:
             self._timers.start(seconds, self._free, slot, count)
         ended.addCallback(lambda _: self._free(slot, count))
@@ -387,9 +387,9 @@ class HookQueue:
         self._timers.clear()
 
     def _free(self, slot: int, count: int) -> None:
-        if slot in self._taken:  # otherwise a stuck hook has finished after losing its slot
+        if slot in self._slots:  # otherwise a stuck hook has finished after losing its slot
             self._running -= count
-            self._taken.remove(slot)
+            self._slots.remove(slot)
             self._timers.cancel(self._free, slot, count)
         if self._heap:
             self._scheduler.hurry()

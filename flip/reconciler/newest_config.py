@@ -2,6 +2,8 @@
 
 It has a summary from an up-to-date peer, and compares that with its own configuration. This module
 states facts. `flip.reconciler.caretaking` and `flip.reconciler.precedence` decide what follows.
+
+A *fence* is a lease barrier here (`flip.reconciler.lease_barriers`), not the watchdog device.
 """
 
 from __future__ import annotations

@@ -65,8 +65,8 @@ class OrphanedResources:
         self._runner = runner
         self._replacements = replacements or Replacements()
         self._scheduler = scheduler
-        self._left: dict[Point, Held] = {}
-        self._rounds = 0
+        self._left: dict[Point, Held] = {}  # the records that remain to be released
+        self._rounds = 0  # attempts to release them all; the backoff grows with it
         self._running = False
         self._timers = Timers(clock)
 
@@ -161,7 +161,14 @@ class OrphanedResources:
         hook = Hook.of_record(held.down)
         timeout = UNLIMITED if hook.units else TIMEOUT
         call = HookCall(
-            hook, "down", held.system, held.datum, held.config, self._me, timeout, held.members
+            hook=hook,
+            event="down",
+            system=held.system,
+            datum=held.datum,
+            config=held.config,
+            node=self._me,
+            timeout=timeout,
+            members=held.members,
         )
         result = await release(self._runner, call, self._replacements)
         if point not in self._left:

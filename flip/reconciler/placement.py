@@ -70,10 +70,10 @@ class SystemPlacement:
         self._clock = clock
         self._scheduler = scheduler
         self._cluster_view = cluster_view
-        self._eligible: frozenset[str] | None = None  # the nodes that `owners` was computed for
+        self._eligible: frozenset[str] | None = None  # what `owners` was computed for, if known
         self._stayed = False  # the last placement was made in STAY mode
         self._timers = Timers(clock)
-        self._due = False  # `delay` has elapsed
+        self._due = False  # `delay` has elapsed, so the next update places at once
         self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
         self._stand_ins: dict[str, str] = {}  # by data point whose intended owner is not able
         self._own_share: frozenset[str] = frozenset()  # those of them for which this node stands in
@@ -133,8 +133,9 @@ class SystemPlacement:
             self._follow(self.candidates.servers)
         self._place_provisionally(replaced=self.owners is not old_owners)
         # Each of these attributes is replaced when it changes, so comparing identities is enough.
-        if self._urgent and not (was_urgent and self._stand_ins is old_stand_ins):
-            return [*self._system.data]
+        same_handover = was_urgent and self._stand_ins is old_stand_ins
+        if self._urgent and not same_handover:
+            return [*self._system.data]  # the next owner of any data point may have changed
         if (
             self.owners is old_owners
             and self.wanted is old_wanted

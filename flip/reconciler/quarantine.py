@@ -113,6 +113,10 @@ class QuarantineHistory(NamedTuple):
 class Quarantine:
     """This node's quarantine state for one system.
 
+    A data point is in `given_up` because `alive` failed, or because of its *losses*: it disappeared
+    while it was held. The *version* is a checksum of the hooks. The failures, and a negative trust
+    level (see `QuarantineState`), count only for the version under which they occurred.
+
     :ivar given_up: the data points that this node gave up on, each with its error.
     """
 
@@ -126,7 +130,7 @@ class Quarantine:
     ) -> None:
         self.state = QuarantineState()
         self.given_up: dict[str, str] = {}
-        self._vanished: set[str] = set()  # whose latest entry in `given_up` is for their losses
+        self._vanished: set[str] = set()  # those of `given_up` that are there for their losses
         self._resource_table = resource_table
         self._clock = clock
         self._eligibility = eligibility
@@ -137,10 +141,10 @@ class Quarantine:
         self._hooks = resource_table.hooks
         self._version = _checksum(self._system, self._hooks)  # of the hooks that the state is about
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
-        self._losses: dict[str, tuple[int, float]] = {}  # consecutive count, latest time
+        self._losses: dict[str, tuple[int, float]] = {}  # by data point: count and latest time
         self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
         self._dry_runner: DryRunner | None = None
-        self._resumed = False
+        self._resumed = False  # whether `resume` has replaced the cold start
         self._timers = Timers(clock)
 
     @property
@@ -237,14 +241,14 @@ class Quarantine:
         with_old_timeout = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
         old_hooks = self._suspect_hooks(self._hooks)
         new_hooks = self._suspect_hooks(hooks)
-        return (
-            system.type in ONE_OWNER
-            and system.hook_timeout <= self._timeout
-            and members.issubset(listed)
-            and _checksum(self._system, self._hooks) == self._version
-            and _checksum(self._system, old_hooks, failed)
-            == _checksum(with_old_timeout, new_hooks, failed)
-        )
+        if system.type not in ONE_OWNER:
+            return False  # a replicated system has no quarantine
+        if system.hook_timeout > self._timeout or not members.issubset(listed):
+            return False  # more time, or fewer members, may be enough to succeed
+        if _checksum(self._system, self._hooks) != self._version:
+            return False  # the hooks have changed since the failures, for example on disk
+        old_version = _checksum(self._system, old_hooks, failed)
+        return old_version == _checksum(with_old_timeout, new_hooks, failed)
 
     def _suspect_hooks(self, hooks: Mapping[str, Hook]) -> dict[str, Hook]:
         """Return the hooks, without those for verification if it was `alive` that failed."""
@@ -321,9 +325,11 @@ class Quarantine:
         for ended in sorted(before.keys() - self._unfit.keys()):
             self._feed(Resolved(f"{ended.cause.name} {ended.subject}", before[ended]))
         failed = self._failed(self._resource_table.system)
+        # A data point leaves `given_up` when its `alive` succeeds.
         regained = any(self._holds(datum) for datum in failed if datum not in self.given_up)
         claimed = any(map(self._claims, failed))
-        self._feed(Claims(self._holds_any(), regained, claimed, self._dry_runner is not None))
+        testable = self._dry_runner is not None
+        self._feed(Claims(self._holds_any(), regained, claimed, testable))
 
     def _schedule(self) -> None:
         due = deadline(self.state, self._system.retry_after)
@@ -346,11 +352,12 @@ class Quarantine:
             failed = self._failed(system)
             losses = (self._losses[datum] for datum in failed if datum in self._losses)
             last_loss = max((time for _, time in losses), default=None)
+            is_calm = last_loss is None or now - last_loss >= CALM
+            suspects = failed or system.data  # a quarantine from a previous run may name none
             tick = QuarantineTick(
                 self._system.retry_after,
-                steady=all(map(self._holds, failed))
-                and (last_loss is None or now - last_loss >= CALM),
-                served=any(map(self._served, failed or system.data)),
+                steady=all(map(self._holds, failed)) and is_calm,
+                served=any(map(self._served, suspects)),
                 disturbs=any(map(self._served, system.data)),
             )
             self._become(step(self.state, tick, now))
@@ -370,6 +377,7 @@ class Quarantine:
         before = self.state.stage
         stage = state.stage
         self.state = state
+        # Only distrust is tied to a version; see `start`.
         record = QuarantineRecord(state.trust, self._version if state.trust < 0 else 0)
         if record != self._journal.trust(self._name):
             self._journal.remember_trust(self._name, record)

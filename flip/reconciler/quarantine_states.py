@@ -20,7 +20,7 @@ SOONEST = 1.0  # minimum seconds between reviews of a quarantine
 LONGEST = 64  # maximum backoff, in multiples of `retry_after`
 PROVEN = 1  # the trust level after a stable period
 DISTRUSTED = -2  # at or below this trust level, a quarantine survives a crash
-ROUNDING = 1e-6  # of a review period
+ROUNDING = 1e-6  # the share of a review period by which a timer may fire early
 
 
 class DryRun(enum.Enum):
@@ -184,17 +184,20 @@ def _while_free(state: QuarantineState, stage: Free, input: Input, now: float) -
     match input:
         case GaveUp(cause, datum, holds):
             earned = state.trust >= PROVEN
-            begun = Quarantined(cause, now, now, frozenset({datum}), earned, holds)
+            begun = Quarantined(
+                cause, since=now, reviewed=now, failed=frozenset({datum}), earned=earned, held=holds
+            )
             return replace(state, stage=begun, trust=state.trust - 1)
         case ColdStart() if state.trust <= DISTRUSTED:
-            return replace(state, stage=Quarantined(ExclusionCause.ALIVE_FAILED, now, now))
+            continued = Quarantined(ExclusionCause.ALIVE_FAILED, since=now, reviewed=now)
+            return replace(state, stage=continued)
         case ColdStart(held=True) if state.trust == 0:
             return replace(state, trust=PROVEN)
         case QuarantineEvent.VANISHED | Claims(holds=False):
             return replace(state, stage=replace(stage, calm_since=None))
         case Claims() if stage.calm_since is None and (state.trust < PROVEN or stage.retrying):
             return replace(state, stage=replace(stage, calm_since=now))
-        case QuarantineTick():
+        case QuarantineTick():  # it is due only after `CALM` without a failure
             return QuarantineState(trust=PROVEN)
     return state
 
@@ -232,11 +235,10 @@ def _review(stage: Quarantined, trust: int, tick: QuarantineTick, now: float) ->
         return Free("retrying once because this node was stable before", retrying=True)
     if stage.cause is ExclusionCause.VANISHING and tick.steady:
         return Free("resources no longer disappear")
-    required_periods = backoff(max(0, -trust - 1), 1, LONGEST) if tick.disturbs else 1
-    if (
-        not (stage.claimed or tick.served)
-        and _periods(stage, now, tick.retry_after) >= required_periods
-    ):
+    doublings = max(0, -trust - 1)  # one for each trust level below -1
+    required_periods = backoff(doublings, first=1, longest=LONGEST) if tick.disturbs else 1
+    is_vacant = not (stage.claimed or tick.served)
+    if is_vacant and _periods(stage, now, tick.retry_after) >= required_periods:
         return Free("no other node serves the failed resources")
     return replace(stage, reviewed=now)
 

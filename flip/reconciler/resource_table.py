@@ -280,7 +280,7 @@ class ResourceTable:
     def _is_present(self, held: Held) -> bool:
         """Return whether a record matches the active configuration, including the hook."""
         alike = self._is_alike(held.datum, held.down, held.members, held.config)
-        return alike and held.down in ((), self._down)
+        return alike and held.down in ((), self._down)  # empty if the program was missing
 
     def _is_alike(
         self, datum: str, down: tuple[str, ...], members: tuple[str, ...], config: str
@@ -409,7 +409,8 @@ class ResourceTable:
         # current one.
         keeps_failing = holding.vague and holding.failures >= CREDIBLE
         tries_current = keeps_failing and holding.failures % 2 == 1
-        if record.down and not (record.down == hook.recorded and tries_current):
+        uses_current = tries_current and record.down == hook.recorded
+        if record.down and not uses_current:  # it is empty if the program was missing
             hook = Hook.of_record(record.down)
             config = record.config
         call = self._call("down", datum, hook, record.members, config)

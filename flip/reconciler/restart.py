@@ -43,6 +43,8 @@ BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restar
 QUICKEST = 1.0  # seconds that a node is assumed to be away at least
 POLL = 0.02  # seconds
 
+# Tests whether the next run could start. It may return a function that tells whether its result has
+# since become stale.
 StartupCheck = Callable[[], Awaitable[Callable[[], bool] | None]]
 
 
@@ -203,7 +205,7 @@ class RestartConditions:
         return "a state hook is running" if self._state_hooks.running else None
 
     def unconfirmed(self) -> str | None:
-        """Poll the voters of the exclusive systems that it serves; return what is open, or None.
+        """Poll the voters of the exclusive systems served here; return what is open, or None.
 
         :raises CannotRestart: no node could acquire such a system after this one has released it.
         """
@@ -300,6 +302,7 @@ class RestartConditions:
                 continue
             needed = majority(len(system.voters))
             other_voters = {*system.voters} - {config.id}
+            # What remains of a permit just before its next renewal.
             slack = LeaseTerms.of(system).permit * (1 - 1 / RENEWALS)
             in_use = name in served or name in self._reconciler.claims()
             decides_majority = (
@@ -338,15 +341,15 @@ class GracefulRestart:
             membership, reconciler, state_hooks, journal, notify_scripts
         )
         self._vacated: frozenset[str] = frozenset()
-        self._edited: Callable[[], bool] | None = None  # whether the last check is outdated
+        self._is_check_stale: Callable[[], bool] | None = None  # from the last `StartupCheck`
         self._halted: list[str] = []  # the paused systems whose service is down
-        self._why: str | None = None  # the reason why no resource can stay
+        self._handover_reason: str | None = None  # the reason why no resource can stay
         self._began = 0.0  # when the check ended, and the wait for an idle moment began
-        self._limit = 0.0  # when that wait is given up
-        self._announced = 0.0  # when the announcement was last made or withdrawn
+        self._give_up_at = 0.0  # when that wait is given up
+        self._announced_at = 0.0  # when the announcement was last made or withdrawn
         self._idle_since = 0.0  # when this node was last found busy
-        self._away = QUICKEST  # the expected seconds between the two runs
-        self._inputs = 0  # how many there have been
+        self._expected_absence = QUICKEST  # seconds between the two runs
+        self._input_count = 0  # calls of `_feed`; it shows whether one occurred during a step
         self._sleep: Deferred[None] | None = None
 
     @property
@@ -357,7 +360,7 @@ class GracefulRestart:
     @property
     def deadline(self) -> float | None:
         """The end of the announced grace period, if the node keeps its resources."""
-        return self._announced + RESTART_GRACE if self.stage is Stage.KEEPING else None
+        return self._announced_at + RESTART_GRACE if self.stage is Stage.KEEPING else None
 
     async def prepare(self, check: StartupCheck = lambda: succeed(None)) -> str | None:
         """Announce the restart to the peers. The caller must then stop the node.
@@ -380,11 +383,12 @@ class GracefulRestart:
         self._feed(Input.REQUESTED)
         try:
             while self.stage.preparing:
-                inputs = self._inputs
+                inputs = self._input_count
                 result = await steps[self.stage]()
-                if result is None or inputs != self._inputs:
+                if result is None or inputs != self._input_count:
                     continue  # no result, or a later input has made it obsolete
-                if advance(self.stage, result).replaces and self._edited and self._edited():
+                is_last_step = advance(self.stage, result).replaces
+                if is_last_step and self._is_check_stale and self._is_check_stale():
                     result = Input.RECONFIGURED
                 self._refuse_losses(result)
                 self._feed(result)
@@ -393,7 +397,7 @@ class GracefulRestart:
             raise
         if not self.stage.replaces:
             raise CannotRestart("It was told to stop.")
-        return None if self.deadline is not None else self._why
+        return None if self.deadline is not None else self._handover_reason
 
     def reconfigured(self) -> None:
         """Handle a configuration change, after the reconciler has applied it."""
@@ -420,10 +424,10 @@ class GracefulRestart:
             name for name, system in systems.items() if Phase.UNSURE in system.claims().values()
         )
         return RestartTicket(
-            deadline,
-            frozenset(name for name in systems if state(name) is EligibilityState.FIT),
-            unsure,
-            dict(anchors),
+            deadline=deadline,
+            eligible=frozenset(name for name in systems if state(name) is EligibilityState.FIT),
+            unsure=unsure,
+            anchors=dict(anchors),
             reannounce=any(holding.again or holding.running == "alive" for holding in holdings),
             state_hooks_pending=not self._state_hooks.idle or bool(unsure),
             penalized={name: self._reconciler.eligibility.penalized(name) for name in systems},
@@ -434,14 +438,15 @@ class GracefulRestart:
 
     def _feed(self, input: Input) -> None:
         """Advance the stage, and make the node show what the new stage implies."""
-        self._inputs += 1
+        self._input_count += 1
         before = self.stage
         stage = advance(self.stage, input)
         self.stage = stage
-        wanted = self._conditions.to_hand_over() if stage is Stage.RELEASING else ()
-        self._vacate({*self._vacated, *wanted} if stage.begun else ())
+        # A system that was vacated stays so until the restart ends or is abandoned.
+        to_release = self._conditions.to_hand_over() if stage is Stage.RELEASING else ()
+        self._vacate({*self._vacated, *to_release} if stage.begun else ())
         if stage.announced != before.announced:
-            self._announced = self._clock.seconds()
+            self._announced_at = self._clock.seconds()
             self._reconciler.readiness.suspend(stage.announced)
             state = RestartState.RESTARTING if stage.announced else RestartState.SUPPORTED
             self._membership.own.amend(restart=state)
@@ -476,9 +481,9 @@ class GracefulRestart:
             self._refuse_halted(self._halted)
             loss = conditions.lost_by_releasing(self._reconciler.systems)
             if loss is not None:
-                loss = f"{self._why}, so {loss}"
+                loss = f"{self._handover_reason}, so {loss}"
         if stage is Stage.RELEASING or stage.replaces:
-            loss = loss or conditions.lost_by_absence(self._away)
+            loss = loss or conditions.lost_by_absence(self._expected_absence)
         if loss is not None:
             raise CannotRestart(
                 f"A served resource would be lost: {loss}. Correct that first, or accept the"
@@ -496,10 +501,12 @@ class GracefulRestart:
     async def _check(self, check: StartupCheck) -> Input:
         """Run the startup check, and set the limits of the wait that follows."""
         began = self._clock.seconds()
-        self._edited = await check()
+        self._is_check_stale = await check()
         self._began = self._clock.seconds()
-        self._limit = self._began + PREPARE_LIMIT
-        self._away = max(QUICKEST, self._began - began)  # the check loads what a start loads
+        self._give_up_at = self._began + PREPARE_LIMIT
+        self._expected_absence = max(
+            QUICKEST, self._began - began
+        )  # the check loads what a start loads
         systems = dict(self._reconciler.systems)
         self._halted = [name for name, system in systems.items() if await system.halted()]
         return Input.PROCEED
@@ -510,7 +517,7 @@ class GracefulRestart:
         ahead = self._ahead()
         releasing = self._releasing()
         if ahead or releasing:
-            self._limit = max(self._limit, now + AFTER_RELEASE)
+            self._give_up_at = max(self._give_up_at, now + AFTER_RELEASE)
         if not releasing and (stuck := self._conditions.stuck(self._vacated)):
             raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
         if not ahead:
@@ -518,11 +525,12 @@ class GracefulRestart:
             if busy is not None:
                 self._idle_since = now
             elif now < self._idle_since + HANDOVER_LIMIT:
-                busy = self._conditions.untaken(self._vacated)  # they may need this node's grants
+                # The next owners may need this node's vote for their leases.
+                busy = self._conditions.untaken(self._vacated)
             if obstacle := self._conditions.obstacle():
                 return self._cannot_keep(obstacle)
-            if now >= self._limit:
-                waited = f"after {self._limit - self._began:.0f} s"
+            if now >= self._give_up_at:
+                waited = f"after {self._give_up_at - self._began:.0f} s"
                 return self._cannot_keep(f"{busy or 'the node did not become idle'} {waited}")
             if busy is None:
                 return Input.PROCEED
@@ -533,9 +541,13 @@ class GracefulRestart:
         """Wait until every peer has answered a ping with the announcement, and look again."""
         conditions = self._conditions
         last_ack = self._membership.quorum_tracker.last_direct_ack
-        announced = self._announced
+        announced = self._announced_at
         await self._notify_silent_peers()
-        while silent := [id for id in conditions.peers() if last_ack.get(id, -1.0) <= announced]:
+
+        def has_acknowledged(id: str) -> bool:
+            return id in last_ack and last_ack[id] > announced
+
+        while silent := [id for id in conditions.peers() if not has_acknowledged(id)]:
             if self._clock.seconds() >= announced + ACK_LIMIT:
                 return self._cannot_keep(f"{few(silent)} did not acknowledge the announcement")
             await self._pause(POLL)
@@ -551,18 +563,21 @@ class GracefulRestart:
         return Input.PROCEED
 
     def _cannot_keep(self, reason: str) -> Input:
-        self._why = reason
+        self._handover_reason = reason
         return Input.CANNOT_KEEP
 
     def _ahead(self) -> list[str]:
         return self._conditions.ahead(handing_over=bool(self._vacated))
 
     async def _notify_silent_peers(self) -> None:
-        """Try TCP, because only this daemon's answers keep such a peer from using its witness."""
+        """Tell the peers that answer no pings of the restart over TCP, if there is a witness.
+
+        Only this daemon's answers keep such a peer from using its witness to take over.
+        """
         membership = self._membership
         limit = self._clock.seconds() + TCP_LIMIT
-        outvoted = membership.witness is not None and membership.has_quorum
-        silent = membership.quorum_tracker.unreachable() if outvoted else []
+        peer_may_use_witness = membership.witness is not None and membership.has_quorum
+        silent = membership.quorum_tracker.unreachable() if peer_may_use_witness else []
         for id in silent:
             membership.sync.begin(id)
         while silent and membership.sync.busy and self._clock.seconds() < limit:

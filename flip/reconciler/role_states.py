@@ -145,7 +145,8 @@ def _latest_term(state: RoleState, view: RoleView) -> Term:
 
 def next_term(term: Term, owner: str, *, appointed: bool = False) -> Term:
     """Return the term that follows one."""
-    return Term(min(term.number + 1, INCARNATIONS - 1), appointed, owner)
+    number = min(term.number + 1, INCARNATIONS - 1)  # peers accept no greater one
+    return Term(number, appointed, owner)
 
 
 def rival(state: RoleState, view: RoleView) -> str | None:

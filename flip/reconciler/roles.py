@@ -75,7 +75,7 @@ class Roles:
         self._results: dict[str, bool | None] = {}  # by system, the last argument of `checked`
         self.states: dict[str, RoleState] = {}
         self._resources: dict[str, tuple[str, ...]] = {}
-        self._stored = RolesMemory()
+        self._stored = RolesMemory()  # what the journal has, so that only changes are written
         if journal.roles is not None:
             try:
                 self._stored = msgspec.convert(journal.roles, RolesMemory)
@@ -101,11 +101,11 @@ class Roles:
         self._results = {
             name: self._results.get(name)
             for name in self.states.keys() & config.me.systems
-            if _probe(previous.systems.get(name)) == _probe(config.systems[name])
+            if _role_probe(previous.systems.get(name)) == _role_probe(config.systems[name])
         }
         for name in before.keys() - self.states.keys():
             self._eligibility.remove(ExclusionCause.BARRED, name)
-            self._cluster_view.reserve(name, False)
+            self._cluster_view.reserve(name, reserved=False)
         self._publish(self._advance_all())
 
     def _inherited(
@@ -134,8 +134,10 @@ class Roles:
         """Return the systems with the same role check that exclude this node, unlike this one."""
         if self.foresee(config, name):
             return []
-        probe = _probe(config.systems[name])
-        twins = (other for other in config.me.systems if _probe(config.systems[other]) == probe)
+        probe = _role_probe(config.systems[name])
+        twins = (
+            other for other in config.me.systems if _role_probe(config.systems[other]) == probe
+        )
         return [twin for twin in twins if self.foresee(config, twin)]
 
     def checked(self, system: str, passes: bool | None) -> None:
@@ -245,12 +247,12 @@ class Roles:
         passes = self._results.get(name)
         check = self._config.systems[name].role_check
         return RoleView(
-            self._config.id,
-            self._eligibility.clock.seconds(),
-            passes,
-            _holds(self._claims(name)),
-            membership.ready and not voted_down,
-            peers,
+            me=self._config.id,
+            now=self._eligibility.clock.seconds(),
+            passes=passes,
+            holds=_holds(self._claims(name)),
+            ready=membership.ready and not voted_down,
+            peers=peers,
             silent=passes is None and self._eligibility.is_silent(name),
             conclusive=check is not None and check.standby is not None,
             isolated=self._isolated(),
@@ -312,7 +314,7 @@ def _several_primaries(name: str, passing: list[str], barred: list[str], owner: 
     return Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
 
 
-def _probe(system: System | None) -> object:
+def _role_probe(system: System | None) -> object:
     """Return what a system's role check asks, for comparisons; None without one."""
     return system and system.role_check and system.role_check.probe
 

@@ -92,7 +92,9 @@ def awaited_releases(
             if holding.running is None and holding.phase is None:
                 continue
             failed = holding.phase is Phase.RELEASING and holding.failures > 0
-            if window < math.inf or holding.phase is None:
+            # A hook without a claim blocks no peer, so even an exclusive one is given up.
+            may_give_up = window < math.inf or holding.phase is None
+            if may_give_up:
                 if holding.running and now > max(began, holding.began) + _limit(system, holding):
                     continue  # its hook is stuck
                 if failed and _retry_end(holding, now) > holding.failing_since + window:
@@ -104,6 +106,7 @@ def awaited_releases(
 
 def _limit(system: System, holding: Holding) -> float:
     """Return the seconds after which a running hook must have survived SIGKILL."""
+    # The guard of an exclusive system may extend a timeout up to `LONGEST`.
     timeout = max(system.time_limit, holding.timeout, LONGEST if system.exclusive else 0.0)
     runs = 2 if holding.running == "alive" else 1  # the rollback of a group has its own timeout
     members = max((len(point.members) for point in system.special.values()), default=1)
@@ -123,7 +126,8 @@ def _orphans(
     """Yield the awaited data points of earlier configurations, which are released one by one."""
     orphans = reconciler.orphaned
     started = orphans.hook_began
-    stuck = started is not None and now > max(began, started) + 2 * orphaned.TIMEOUT + STUCK
+    stuck_after = 2 * orphaned.TIMEOUT + STUCK  # as in `hook_queue.stuck_after`
+    stuck = started is not None and now > max(began, started) + stuck_after
     for held in orphans.left():
         error = orphans.errors.get((held.system, held.datum))
         system_reconciler = reconciler.systems.get(held.system)

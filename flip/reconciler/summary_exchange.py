@@ -35,6 +35,7 @@ from flip.wire.summaries import LARGEST_SUMMARY, ConfigSummary, decode_summary, 
 
 LARGEST_PART = 1024  # bytes; a path with a wrong MTU is a common reason why TCP stalls
 PART_OVERHEAD = 160  # bytes of a datagram beside the content, at most
+_CHECKSUM_SIZE = 8  # bytes
 RETRY = 0.25  # seconds after which a request is repeated
 TRIES = 8  # per part, before a different peer is asked
 REFRESH = 10.0  # seconds after which a summary is fetched again; a former holder may have released
@@ -60,9 +61,10 @@ class SummarySender:
         self._config = config
         self._protocol = protocol
         self._awaited = awaited
+        # `_summaries` is valid for this configuration and this result of `awaited`.
         self._summarized = config.current
         self._blocked: Mapping[str, tuple[str, ...]] = {}
-        self._summaries: dict[str, _Encoded] = {}  # most servers share one
+        self._summaries: dict[str, _Encoded] = {}  # by the overrides of a server, as JSON
         protocol.answers[SummaryRequest] = self._requested
 
     def _requested(self, sender: str, request: SummaryRequest) -> None:
@@ -72,7 +74,16 @@ class SummarySender:
         content, checksum = self._summary_for(sender, config)
         length = min(LARGEST_PART, config.max_packet - PART_OVERHEAD)
         part = content[request.offset : request.offset + length]
-        self._protocol.send(sender, SummaryPart(0, 0, request.nonce, checksum, len(content), part))
+        # `send` fills in the incarnation and the digest.
+        answer = SummaryPart(
+            incarnation=0,
+            digest=0,
+            nonce=request.nonce,
+            checksum=checksum,
+            size=len(content),
+            content=part,
+        )
+        self._protocol.send(sender, answer)
 
     def _summary_for(self, id: str, config: Config) -> _Encoded:
         """Return the summary for a peer; servers with the same overrides share one."""
@@ -85,7 +96,9 @@ class SummarySender:
         key = json.dumps({name: server.overrides(name) for name in server.systems}, sort_keys=True)
         if key not in self._summaries:
             content = encode_summary(summarize(config, id, blocked))
-            self._summaries[key] = _Encoded(content, hashlib.sha256(content).digest()[:8])
+            self._summaries[key] = _Encoded(
+                content, hashlib.sha256(content).digest()[:_CHECKSUM_SIZE]
+            )
         return self._summaries[key]
 
 
@@ -136,9 +149,9 @@ class SummaryFetcher:
         self._changed = changed
         self._timers = Timers(clock)
         self._transfer: _Transfer | None = None
-        self._not_before: dict[_Source, float] = {}
+        self._not_before: dict[_Source, float] = {}  # the earliest time of the next transfer
         self._checksum = b""  # of the summary that the view has
-        self._fresh_until = -math.inf
+        self._fresh_until = -math.inf  # when that summary is due to be fetched again
         protocol.answers[SummaryPart] = self._part_received
 
     def update(self) -> None:
@@ -177,6 +190,7 @@ class SummaryFetcher:
             is_fresh = self._clock.seconds() < self._fresh_until
             if not ranks.planning() and not (is_fresh and self._newest.received):
                 ids = ranks.newest()
+            # The claims of these peers refer to data lists that this node lacks.
             ids += [id for id in ranks.differing() if self._roster[id].missing]
         records = (self._roster[id].record for id in ids if self._newest.has_summaries(id))
         return [_Source(record.member, record.boot, rank(record)) for record in records if record]
@@ -194,7 +208,10 @@ class SummaryFetcher:
             self._fail(transfer, "does not answer", RETRY)
             return
         transfer.tries += 1
-        request = SummaryRequest(0, 0, transfer.nonce, len(transfer.content))
+        # `send` fills in the incarnation and the digest.
+        request = SummaryRequest(
+            incarnation=0, digest=0, nonce=transfer.nonce, offset=len(transfer.content)
+        )
         self._protocol.send(transfer.source.id, request)
         self._timers.start(RETRY, self._request)
 

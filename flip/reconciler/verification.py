@@ -97,11 +97,11 @@ class Verification:
         self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
         self._round = _Round.NONE
         self._early: dict[str, Holding] = {}  # the running early verifications
-        self._gone = 0  # the data points that were found missing since the last summary
+        self._missing_count = 0  # the data points that were found missing since the last summary
         self._hook_queue = HookQueue(
             clock,
             scheduler,
-            concurrency=self._at_once,
+            concurrency=self._concurrency,
             stuck_after=self._stuck_after,
         )
         self._loop = repeating(
@@ -143,10 +143,11 @@ class Verification:
         system = self._resource_table.system
         if self._verifies_service:
             check = 0.0 if system.verify_check is None else system.verify_check.timeout
+            # The formula of `stuck_after`, with the longest timeout of any verification.
             return 2 * max(SYSTEMD_TIMEOUT, system.hook_timeout, check) + STUCK
         return stuck_after(system)
 
-    def _at_once(self) -> int:
+    def _concurrency(self) -> int:
         return PROVIDED if self._in_bulk else CONCURRENCY
 
     def stop(self) -> None:
@@ -181,9 +182,8 @@ class Verification:
         A built-in provider always needs `alive`, because that makes it maintain the resource.
         """
         hook = self._resource_table.hooks.get("verify")
-        return holding.kept and not (
-            hook is None or hook.provided or self._resource_table.system.exclusive
-        )
+        has_program = hook is not None and not hook.provided
+        return holding.kept and has_program and not self._resource_table.system.exclusive
 
     async def keep(self, datum: str, holding: Holding) -> AttemptResult:
         """Adopt a resource from a previous run if verification finds it present."""
@@ -224,7 +224,7 @@ class Verification:
         """Start the next verifications of the present round, and end it after the last."""
         yielding = self._round is _Round.YIELDING
         for datum, verified in list(self._early.items()):
-            if yielding or verified.again:
+            if yielding or verified.again:  # a periodic round or an `alive` is waiting
                 self.end(datum)
         verify = self._check if self._round is _Round.PERIODIC else self._confirm
         for datum in self._hook_queue.ready():
@@ -257,6 +257,7 @@ class Verification:
         system = self._resource_table.system
         tolerated = 0.0
         if system.verify_check is not None and holding.repair is ServiceRepair.RESTART:
+            # A check counts as failed only after `fall` consecutive failures.
             tolerated = (system.verify_check.fall - 1) * system.check_interval
         return max(tolerated, self.starts.age(datum))
 
@@ -304,9 +305,8 @@ class Verification:
             self._running[datum] = running
             result = await running
             cancelled = self._running.pop(datum, None) is None
-            cut_short = cancelled or (
-                table.system is not system and self._differ(datum, system, calls)
-            )
+            reconfigured = table.system is not system
+            cut_short = cancelled or (reconfigured and self._differ(datum, system, calls))
             failure = result if isinstance(result, HookFailed) else None
             if remaining and _is_between_runs(call, failure):
                 failure = None  # `verify` decides
@@ -314,7 +314,7 @@ class Verification:
         self._due.mark((datum,))
         if failure is None:
             if remaining:
-                return None
+                return None  # cut short before all calls have run
             holding.forget_misses()
             self.starts.passed(datum, began)
             return True
@@ -339,21 +339,21 @@ class Verification:
             holding.count_miss(check.fall)
         else:
             holding.forget_misses()
-        return holding.misses > 0
+        return holding.misses > 0  # the count returns to 0 when it reaches `fall`
 
     def _report_missing(self, datum: str, reason: str, repair: ServiceRepair) -> None:
-        self._gone += 1
+        self._missing_count += 1
         name = self._resource_table.system.name
         text = f"{name}: {datum} is missing on this node; running the alive hook again ({reason})"
         if self._resource_table.system.units and repair is not ServiceRepair.NONE:
             text = f"{name}: the service of {datum} has failed; restarting its units ({reason})"
-        if self._gone <= LISTED:
+        if self._missing_count <= LISTED:
             _log.warn("{text}", text=text)
             self._journal.note_event("drift", text, EventDetails(name, (datum,)))
 
     def _report_summary(self) -> None:
-        gone = self._gone
-        self._gone = 0
+        gone = self._missing_count
+        self._missing_count = 0
         if gone > LISTED:
             name = self._resource_table.system.name
             text = f"{name}: {gone} data points were missing; running the alive hook again"
