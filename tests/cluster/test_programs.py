@@ -28,7 +28,6 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.impairments import reported
 from tests.cluster.case import EXAMPLE_CONFIG, FLIP1_DOWN, TWO, ClusterTestCase
 from tests.control.requests import ask
-from tests.samples import sampled
 
 OWNER, STANDBY = NODES = "flip1", "flip"
 ADDRESSES = X, Y, Z = "192.0.2.1", "192.0.2.2", "192.0.2.3"
@@ -486,9 +485,8 @@ class StopTests(ProgramTestCase):
 class GeneratedTests(SynchronousTestCase):
     """Random transitions, failures, reconfigurations and retries."""
 
-    @sampled(range(6), small=range(2))
-    def test_programs_match_the_placement_after_random_sequences(self, seeds):
-        for seed in seeds:
+    def test_programs_match_the_placement_after_random_sequences(self):
+        for seed in range(6):
             self.play(seed)
 
     def play(self, seed):

@@ -49,6 +49,8 @@ SLOW = (
     "tests.cluster.test_move",
     "tests.cluster.test_move_failback",
     "tests.cluster.test_peer_probes",
+    "tests.cluster.test_plan",
+    "tests.cluster.test_programs",
     "tests.cluster.test_reply_routes",
     "tests.cluster.test_starts",
     "tests.cluster.test_unit_restarts",
@@ -68,6 +70,7 @@ SLOW = (
     # Further variants of quick tests.
     "tests.cluster.test_check_delays.DetectedLinkDelayTests",
     "tests.cluster.test_check_delays.PenalizedLinkDelayTests",
+    "tests.cluster.test_check_delays.VipLinkDelayTests",
 )
 # Exception: a failover of real processes.
 REAL_FAILOVERS = (
