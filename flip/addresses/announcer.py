@@ -43,7 +43,8 @@ _log = Logger()
 class _Series:
     """Repeated rounds of announcements for one set of addresses.
 
-    :ivar times: the start times of the remaining rounds.
+    :param times: the seconds after `began` at which its rounds start.
+    :ivar times: the start times of the remaining rounds, on the clock.
     :ivar round: the packets still to send in the current round.
     :ivar system: the system whose schedule it follows, if any.
     """
@@ -87,21 +88,23 @@ class Announcer:
         self._rounds = 0  # numbers the rounds, to break ties in the heap and to seed the shuffle
         self._timers = Timers(clock)
         self._incomplete: list[Address] = []  # announced with only one kind of packet so far
-        self._last_sent = -PAUSE
-        self._reported = -LOG_INTERVAL
+        self._last_sent = -PAUSE  # the time of the last burst; the first one need not wait
+        self._reported = -LOG_INTERVAL  # when a failure was last logged
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the remaining rounds of a series follow its new schedule."""
         before = self._times
         self._times = _schedules(systems)
         now = self._clock.seconds()
-        changed = {name for name, times in self._times.items() if before.get(name, times) != times}
+        changed = {
+            name for name, times in self._times.items() if name in before and before[name] != times
+        }
         waiting = [series for _, _, series in self._waiting if series.system in changed]
         for series in (*waiting, *self._active):
             if series.system in changed:
                 times = (series.began + after for after in self._times[series.system])
                 series.times = deque(time for time in times if time > now)
-        if waiting:
+        if waiting:  # their entries in the heap have the times of the old schedule
             self._waiting = [
                 (due, number, series)
                 for due, number, series in self._waiting
@@ -117,7 +120,8 @@ class Announcer:
         """Start announcing these data points, with one series per system on its schedule."""
         addresses: dict[str, list[Address]] = {}
         for held in points:
-            addresses.setdefault(held.point[0], []).extend(held.assignment.addresses)
+            system, _ = held.point
+            addresses.setdefault(system, []).extend(held.assignment.addresses)
         for system, system_addresses in addresses.items():
             self.begin(system_addresses, self._times[system], system)
 
@@ -136,7 +140,7 @@ class Announcer:
             self._timers.start(NEXT_BATCH, self._complete)
         elif 0.0 in times:
             self._announce(announced)
-        self._plan(announced, [after for after in times if after], system)
+        self._plan(announced, [after for after in times if after != 0.0], system)
 
     def _complete(self) -> None:
         """Send the remaining kinds of packets for the large batches that `begin` has announced."""
@@ -188,13 +192,17 @@ class Announcer:
             return
         due = self._last_sent + PAUSE
         if not self._active:
-            due = max(due, self._waiting[0][0])
+            due = max(due, self._next_round_at())
         self._timers.by(due, self._send_burst)
+
+    def _next_round_at(self) -> float:
+        due, _, _ = self._waiting[0]
+        return due
 
     def _send_burst(self) -> None:
         """Send one burst of packets, shared round-robin among the active series."""
         self._last_sent = now = self._clock.seconds()
-        while self._waiting and self._waiting[0][0] <= now:
+        while self._waiting and self._next_round_at() <= now:
             _, number, series = heappop(self._waiting)
             series.addresses = self._remaining(series)
             series.round = _round(series.addresses, Random(number))
@@ -231,6 +239,7 @@ class Announcer:
         return [address for address in following if address in self._latest]
 
     def _announce(self, addresses: Iterable[Address], kind: AnnouncementKind | None = None) -> None:
+        """Send one kind of packet, or with None every kind, for the addresses that are held."""
         held = [address for address in addresses if self._holds(address)]
         if held:
             self._kernel.announce(held, kind).addErrback(self._failed)
@@ -262,10 +271,9 @@ class Reminders:
         self.stop()
         for name, system in systems.items():
             if system.addressing is not None and system.addressing.repeat:
-                self._loops.append(
-                    repeating(self._clock, partial(self._remind, name), "announcing")
-                )
-                self._loops[-1].start(system.addressing.repeat, now=False)
+                loop = repeating(self._clock, partial(self._remind, name), "announcing")
+                self._loops.append(loop)
+                loop.start(system.addressing.repeat, now=False)
 
     def stop(self) -> None:
         """Stop announcing."""
@@ -292,6 +300,7 @@ def _round(addresses: Sequence[Address], rng: Random) -> Iterator[tuple[Announce
 
 
 def _schedules(systems: Mapping[str, System]) -> dict[str, tuple[float, ...]]:
+    """Return the seconds after an acquisition at which each system announces."""
     return {
         name: _with_late_repeats(system.addressing.announcements)
         for name, system in systems.items()

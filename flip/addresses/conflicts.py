@@ -52,11 +52,12 @@ _log = Logger()
 
 
 class OpenConflict(Memory, frozen=True):
-    """A data point for which another host answered the last probe.
+    """A data point for which another host answered the last probe; it need not be held.
 
     :ivar duplicate: whether this node held it then.
     :ivar owner: its suspected or down owner.
-    :ivar announced: when this node last announced it against the other host.
+    :ivar announced: when this node last announced it against the other host; None unless the
+        conflict is open in the sense of this module.
     """
 
     point: tuple[str, str]
@@ -131,6 +132,11 @@ class ConditionLog(Protocol):
 class ConflictDetector:
     """Tracks which other hosts answer for this node's current and prospective VIPs.
 
+    A conflict gets its next probe from a timer: `_check_held` if it is open, and `_recheck` if it
+    blocks an acquisition. An open conflict is a *duplicate* only once a probe that was sent after
+    the acquisition has a reply, because an earlier reply may have come from the previous owner.
+    `_forget` drops a data point's probe, result and timer, but leaves it in `_unprobed`.
+
     :param systems: the systems that use this provider, by name.
     :ivar ready: whether the kernel is available; nothing is probed before that.
     :ivar answered: the address and the responder's MAC for each data point whose last probe got a
@@ -156,15 +162,19 @@ class ConflictDetector:
         self._held = held
         self._events = events
         self._observers: list[Callable[[Duplicates], None]] = []
-        self._duplicates: dict[Point, tuple[Address, str]] = {}  # answered while held
-        self._claimed: set[Point] = set()  # held, and announced by another host
-        self._unprobed: dict[Point, None] = {}  # acquired data points, in the order to probe them
         self._timers = Timers(clock)
-        self._probes: dict[Point, _Probe] = {}
-        self._probed_at: dict[Point, float] = {}  # when the last probe completed
-        self._owners: dict[Point, str] = {}  # the suspected or down owner of each data point
-        self._unreported: list[Point] = []
+        # The probes.
+        self._unprobed: dict[Point, None] = {}  # acquired data points, in the order to probe them
+        self._probes: dict[Point, _Probe] = {}  # in flight
+        self._probed_at: dict[Point, float] = {}  # when the last probe completed, or `EXPIRED`
+        # Why a data point is probed, apart from its acquisition.
+        self._suspected_owners: dict[Point, str] = {}  # its owner is suspected or down
+        self._announced_by_other: set[Point] = set()  # held, and announced by another host
+        # The conflicts of held data points.
+        self._duplicates: dict[Point, tuple[Address, str]] = {}  # the entry of `answered`
         self._announced_at: dict[Point, float] = {}  # the last announcement of each open conflict
+        # The news for the next `_report_all`.
+        self._unreported: list[Point] = []
         self._resolved: list[Point] = []
         self.ready = False
         self.switch(systems)
@@ -172,7 +182,7 @@ class ConflictDetector:
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration, and forget the data points that it removes."""
         self._systems = systems
-        for point in {*self._owners, *self._probes, *self._probed_at, *self._unprobed}:
+        for point in {*self._suspected_owners, *self._probes, *self._probed_at, *self._unprobed}:
             name, datum = point
             if name not in systems or datum not in systems[name].points:
                 self._forget(point)
@@ -193,11 +203,12 @@ class ConflictDetector:
         if member == self._roster.me or not self.ready:
             return
         if self._waiting_systems and change.claims is not change.claims_before:
-            self._forget_outdated(change)
+            self._forget_reassigned(change)
         suspected = change.state in SUSPECTED
         if suspected and change.state_before not in SUSPECTED:
             self._probe_inherited(member)
-        if self.answered and change.state is State.DOWN and change.state_before is not State.DOWN:
+        went_down = change.state is State.DOWN and change.state_before is not State.DOWN
+        if self.answered and went_down:
             for point in self._points_of(member):
                 self._report(point)
         if not suspected:
@@ -207,7 +218,7 @@ class ConflictDetector:
         """Probe the data points that fail over to this node if a suspected peer is down."""
         for name in self._systems:
             inherited = [(name, datum) for datum in self._wanted.inherited(name, member)]
-            self._owners.update(dict.fromkeys(inherited, member))
+            self._suspected_owners.update(dict.fromkeys(inherited, member))
             # Unless acquisition waits for the replies, do not delay the failover with thousands
             # of probes. Every address is probed after it is acquired.
             to_probe = inherited if name in self._waiting_systems else inherited[:AT_ONCE]
@@ -218,11 +229,11 @@ class ConflictDetector:
         """Forget the probes of a peer's data points, because it is not suspected."""
         for point in self._points_of(member):
             if point in self._duplicates:  # its timer finds out whether the conflict has ended
-                del self._owners[point]
+                del self._suspected_owners[point]
             else:
                 self._forget(point)
 
-    def _forget_outdated(self, change: Change) -> None:
+    def _forget_reassigned(self, change: Change) -> None:
         """Discard the probes that a peer may have answered, once its claim begins or ends."""
         before = change.claims_before or NO_CLAIMS
         after = change.claims or NO_CLAIMS
@@ -240,6 +251,11 @@ class ConflictDetector:
 
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points can be blocked by a conflict."""
+        return system in self._waiting_systems
+
+    def _is_waiting(self, point: Point) -> bool:
+        """Return whether a data point belongs to a waiting system."""
+        system, _ = point
         return system in self._waiting_systems
 
     def obstacle(self, system: str, datum: str) -> str | None:
@@ -269,9 +285,12 @@ class ConflictDetector:
             self._timers.ensure(PROBE_DELAY, self._probe_acquired)
 
     def suspect(self, point: Point, *, claimed: bool) -> None:
-        """Schedule a probe of a held data point that a neighbour has asked for or claimed."""
+        """Schedule a probe of a held data point that a neighbour has asked for or announced.
+
+        :param claimed: whether the neighbour has announced it; this is not a claim in gossip.
+        """
         if claimed:
-            self._claimed.add(point)
+            self._announced_by_other.add(point)
         self.acquired((point,))
 
     def verify(self, points: Iterable[Point]) -> None:
@@ -293,7 +312,7 @@ class ConflictDetector:
                 address,
                 mac,
                 duplicate=point in self._duplicates,
-                owner=self._owners.get(point),
+                owner=self._suspected_owners.get(point),
                 announced=self._announced_at.get(point),
             )
             for point, (address, mac) in self.answered.items()
@@ -310,7 +329,7 @@ class ConflictDetector:
             self.answered[point] = conflict.address, conflict.mac
             self._probed_at[point] = self._clock.seconds()
             if conflict.owner is not None:
-                self._owners[point] = conflict.owner
+                self._suspected_owners[point] = conflict.owner
             if conflict.duplicate:
                 self._duplicates[point] = self.answered[point]
             if conflict.announced is not None:
@@ -331,7 +350,7 @@ class ConflictDetector:
         for point in list(islice(self._unprobed, AT_ONCE)):
             del self._unprobed[point]
             if not self._held.holds(point):
-                self._claimed.discard(point)
+                self._announced_by_other.discard(point)
                 continue  # `obstacle` probes it if it is wanted again
             if point in self._announced_at:
                 continue  # an open conflict has its own timer
@@ -346,6 +365,7 @@ class ConflictDetector:
         return self._clock.seconds() - self._probed_at.get(point, EXPIRED) >= FRESH
 
     def _probe(self, point: Point, attempt: int = 1) -> None:
+        """Probe all addresses of a data point, unless a probe is in flight; see `_conclude`."""
         if point in self._probes:
             return
         try:
@@ -353,11 +373,15 @@ class ConflictDetector:
         except HookFailed as error:
             _log.warn("{error}", error=error)
             return
-        probe = self._probes[point] = _Probe(len(addresses), self._held.holds(point), attempt)
-        if self.concerns(point[0]) and not probe.held and point not in self.answered:
+        probe = _Probe(left=len(addresses), held=self._held.holds(point), attempt=attempt)
+        self._probes[point] = probe
+        may_permit_acquisition = (
+            self._is_waiting(point) and not probe.held and point not in self.answered
+        )
+        if may_permit_acquisition:
             self._timers.start(REPEAT_PAUSE, self._repeat, point, probe, tuple(addresses), REPEATS)
         for address in addresses:
-            self._kernel.probe(address).addErrback(self._refused).addCallback(
+            self._kernel.probe(address).addErrback(self._probe_failed).addCallback(
                 self._completed, point, address, probe
             )
 
@@ -373,11 +397,11 @@ class ConflictDetector:
         if self._probes.get(point) is not probe:
             return
         for address in addresses:
-            self._kernel.probe(address).addErrback(self._refused).addCallback(replied, address)
+            self._kernel.probe(address).addErrback(self._probe_failed).addCallback(replied, address)
         if left > 1:
             self._timers.start(REPEAT_PAUSE, self._repeat, point, probe, addresses, left - 1)
 
-    def _refused(self, failure: Failure) -> None:
+    def _probe_failed(self, failure: Failure) -> None:
         _log.warn("cannot probe for address conflicts: {error}", error=failure.getErrorMessage())
 
     def _completed(self, mac: str | None, point: Point, address: Address, probe: _Probe) -> None:
@@ -396,12 +420,13 @@ class ConflictDetector:
         if probe.held and not self._held.holds(point):
             self._released(point)  # handed over, so the next owner may have replied
             return
-        blocks_acquisition = not probe.held and point in self.answered and self.concerns(point[0])
+        blocks_acquisition = not probe.held and point in self.answered and self._is_waiting(point)
         is_open = self._held.holds(point) and point in self._announced_at
         is_silent = probe.found is None
         if is_open and is_silent and probe.attempt == 1:
             self._held.reclaim(point)  # if that host is gone, its clients must not wait
-        if (blocks_acquisition or is_open) and is_silent and probe.attempt < SILENT_PROBES:
+        would_end_conflict = is_silent and (blocks_acquisition or is_open)
+        if would_end_conflict and probe.attempt < SILENT_PROBES:
             self._probe(point, probe.attempt + 1)
             return
         self._probed_at[point] = EXPIRED if probe.held else self._clock.seconds()
@@ -422,11 +447,11 @@ class ConflictDetector:
     def _released(self, point: Point) -> None:
         """End the open conflict of a data point that this node no longer holds."""
         self._announced_at.pop(point, None)
-        self._claimed.discard(point)
+        self._announced_by_other.discard(point)
         self._set_duplicate(point, None)
-        self._cancel_timer(point)
+        self._cancel_next_probe(point)
         self._recheck(point)  # this node may want it again
-        if point[0] in self._waiting_systems:
+        if self._is_waiting(point):
             self._wanted.mark(*point)
 
     def _record(self, point: Point, reply: tuple[Address, str] | None) -> None:
@@ -434,32 +459,33 @@ class ConflictDetector:
         before = self.answered.pop(point, None)
         if reply is not None:
             self.answered[point] = reply
+            # An owner that is only suspected may well be alive; `learn` reports once it is down.
             if before is None and self._owner_state(point) in (None, State.DOWN):
                 self._report(point)
             if self._held.holds(point):
                 self._schedule_held_check(point)
-            elif point[0] in self._waiting_systems:
-                self._cancel_timer(point)  # a second owner may have failed in the meantime
+            elif self._is_waiting(point):
+                self._cancel_next_probe(point)  # a second owner may have failed in the meantime
                 self._timers.start(WAIT_INTERVAL, self._recheck, point)
         else:
             self._end_conflict(point)
-        if point[0] in self._waiting_systems and not self._held.holds(point):
+        if self._is_waiting(point) and not self._held.holds(point):
             self._wanted.mark(*point)
 
     def _end_conflict(self, point: Point) -> None:
-        """Close a conflict, or win back the neighbours from a host that has only claimed."""
+        """Close a conflict, or win back the neighbours from a host that has only announced."""
         was_open = self._announced_at.pop(point, None) is not None
         if was_open:
-            self._cancel_timer(point)
+            self._cancel_next_probe(point)
             self._resolved.append(point)
             self._report_soon()
-        elif point in self._claimed and self._held.holds(point):
+        elif point in self._announced_by_other and self._held.holds(point):
             self._held.reclaim(point)
-        self._claimed.discard(point)
+        self._announced_by_other.discard(point)
 
     def _owner_state(self, point: Point) -> State | None:
         """Return the state of the last known owner; None if there is none, or it was removed."""
-        owner = self._owners.get(point)
+        owner = self._suspected_owners.get(point)
         return self._roster.state(owner) if owner is not None and owner in self._roster else None
 
     def _recheck(self, point: Point) -> None:
@@ -473,9 +499,10 @@ class ConflictDetector:
 
     def _schedule_held_check(self, point: Point) -> None:
         """Open a conflict, and schedule its next probe; many conflicts lengthen the interval."""
-        self._cancel_timer(point)
+        self._cancel_next_probe(point)
         self._announced_at.setdefault(point, self._clock.seconds())
-        interval = max(HELD_INTERVAL, len(self._announced_at) * PAUSE / AT_ONCE)
+        time_to_probe_all = len(self._announced_at) * PAUSE / AT_ONCE
+        interval = max(HELD_INTERVAL, time_to_probe_all)
         self._timers.start(interval, self._check_held, point)
 
     def _check_held(self, point: Point) -> None:
@@ -490,7 +517,7 @@ class ConflictDetector:
         self._probe(point)
 
     def _points_of(self, member: str) -> list[Point]:
-        return [point for point, owner in self._owners.items() if owner == member]
+        return [point for point, owner in self._suspected_owners.items() if owner == member]
 
     def _report(self, point: Point) -> None:
         """Queue a conflict for a combined event, because one host may answer for thousands."""
@@ -513,9 +540,10 @@ class ConflictDetector:
         for point in dict.fromkeys(unreported):
             if point in self.answered:
                 address, mac = self.answered[point]
-                owner = self._owners.get(point)
+                owner = self._suspected_owners.get(point)
                 also_held = owner is None and self._held.holds(point)
-                grouped_ips.setdefault((point[0], mac, owner, also_held), []).append(address.ip)
+                system, _ = point
+                grouped_ips.setdefault((system, mac, owner, also_held), []).append(address.ip)
         for (system, mac, owner, also_held), ips in grouped_ips.items():
             although = f" although {owner} is down" if owner is not None else ""
             reaction = "is waiting" if system in self._waiting_systems else "takes over anyway"
@@ -540,15 +568,15 @@ class ConflictDetector:
             observer(duplicated)
 
     def _forget(self, point: Point) -> None:
-        self._owners.pop(point, None)
+        self._suspected_owners.pop(point, None)
         self._probes.pop(point, None)
         self.answered.pop(point, None)
         self._probed_at.pop(point, None)
         self._announced_at.pop(point, None)
-        self._claimed.discard(point)
+        self._announced_by_other.discard(point)
         self._set_duplicate(point, None)
-        self._cancel_timer(point)
+        self._cancel_next_probe(point)
 
-    def _cancel_timer(self, point: Point) -> None:
+    def _cancel_next_probe(self, point: Point) -> None:
         self._timers.cancel(self._recheck, point)
         self._timers.cancel(self._check_held, point)

@@ -59,7 +59,7 @@ def without_interface(system: System) -> Iterator[values.Point]:
 
 
 def vips_of(systems: Iterable[System]) -> frozenset[str]:
-    """Return the IP addresses whose interface has to be detected, and those beside them."""
+    """Return all VIPs of the provider's systems, or none if no interface has to be detected."""
     systems = [system for system in systems if system.provider is not None]
     if not any(any(without_interface(system)) for system in systems):
         return frozenset()
@@ -126,7 +126,8 @@ def _routes_and_rules(
 
 
 def _ip(member: str) -> str:
-    return placed(member, NOWHERE, None).ip
+    """Return a member's IP address in canonical form, without a prefix length."""
+    return placed(member, NOWHERE, prefix=None).ip
 
 
 class InterfaceDetector:
@@ -159,22 +160,22 @@ class InterfaceDetector:
         self._detected: dict[Point, str] = {}
         self._relied_on: set[str] = set()  # detected interfaces that have been up
         # The interfaces that the last configuration change has set in place of detected ones.
-        self._named: dict[Point, str] = {}
+        self._newly_configured: dict[Point, str] = {}
         self._configured: Mapping[str, System] = {}
         self._timers = Timers(clock)
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the caller must call `evaluate` afterwards."""
-        self._named = {}
+        self._newly_configured = {}
         for name in self._configured.keys() & systems.keys():
             for point in without_interface(self._configured[name]):
                 new_point = systems[name].points.get(point.id)
                 if new_point and "interface" in new_point.config:
-                    self._named[name, point.id] = new_point.config["interface"]
+                    self._newly_configured[name, point.id] = new_point.config["interface"]
         self._configured = systems
         self._vips = vips_of(systems.values())
-        self._adopt(None if self._subnets is None else self._current())
+        self._adopt(None if self._subnets is None else self._read_subnets())
 
     def evaluate(self) -> None:
         """Detect the interfaces now; call only once the kernel is available."""
@@ -240,7 +241,8 @@ class InterfaceDetector:
     def _check(self) -> None:
         self._update(patient=True)
 
-    def _current(self) -> Subnets:
+    def _read_subnets(self) -> Subnets:
+        """Return the subnets that the host has now."""
         if not self._vips:
             return Subnets()
         kernel = self._kernel
@@ -254,21 +256,23 @@ class InterfaceDetector:
         :param patient: whether a network event is the cause. A new problem then gets `GRACE` to
             resolve itself, and nothing is reported if the subnets are unchanged.
         """
-        subnets = self._current()
+        subnets = self._read_subnets()
         unchanged = subnets == self._subnets
         if patient and not unchanged and self._has_new_problem(subnets):
             self._timers.ensure(GRACE, self.evaluate)
             return
         self._timers.clear()
-        if subnets.diverted:
+        if subnets.diverted:  # see `RECHECK`
             self._timers.start(RECHECK, self._check_soon)
         if not unchanged:
             self._adopt(subnets)
-        if not (unchanged and patient):
-            wanted = self._detected | self._named
-            self._named = {}
-            held = (point for point in wanted if point in self._managed)
-            self._changed([point for point in held if wanted[point] != self._interface(point)])
+        if unchanged and patient:
+            return
+        wanted = self._detected | self._newly_configured
+        self._newly_configured = {}
+        held = (point for point in wanted if point in self._managed)
+        moved = [point for point in held if wanted[point] != self._interface(point)]
+        self._changed(moved)
 
     def _has_new_problem(self, subnets: Subnets) -> bool:
         unaffected = (
@@ -284,7 +288,9 @@ class InterfaceDetector:
         systems = {}
         problems = {}
         for name, system in self._configured.items():
-            detected = DetectedInterfaces({}, None) if subnets is None else detect(system, subnets)
+            detected = (
+                DetectedInterfaces({}, problem=None) if subnets is None else detect(system, subnets)
+            )
             self._detected |= {
                 (name, datum): interface for datum, interface in detected.interfaces.items()
             }

@@ -58,11 +58,11 @@ class DuplicateWatch:
         self._gate = gate
         self._probes = probes
         self._alarm = alarm
-        self._unswept: Iterator[Point] = iter(())
+        self._unswept: Iterator[Point] = iter(())  # the rest of the sweep's current pass
         self._timers = Timers(clock)
         self._found: Duplicates = {}
-        self._alarmed: set[str] = set()
-        self._own_ips: dict[str, list[str]] = {}  # of the other hosts, by MAC address
+        self._alarmed: set[str] = set()  # the systems that have an alarm
+        self._host_ips: dict[str, list[str]] = {}  # of the other hosts, by MAC address
 
     def sweep_soon(self) -> None:
         """Start the sweep; it ends by itself when this node holds nothing."""
@@ -76,7 +76,7 @@ class DuplicateWatch:
         """Raise or clear the alarms, given the duplicated IPs by system and MAC address."""
         self._found = found
         macs = dict.fromkeys(mac for by_mac in found.values() for mac in by_mac)
-        self._own_ips = {mac: ips for mac, ips in self._own_ips.items() if mac in macs}
+        self._host_ips = {mac: ips for mac, ips in self._host_ips.items() if mac in macs}
         Deferred.fromCoroutine(self._identify(list(macs))).addErrback(
             lambda failure: _log.failure("unexpected error while reporting a conflict", failure)
         )
@@ -85,14 +85,18 @@ class DuplicateWatch:
         """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
         self._gate.heard(interface, ip, claimed)
         if not claimed and self._probes.expects(ip):
-            return
+            return  # a peer probe that this node has asked for
         watched = self._view.current.single_owner
         for address in self._kernel.places(ip):
             held = self._managed.owner(address)
-            if held and held.assignment.interface == interface and held.point[0] in watched:
+            if held is None:
+                continue
+            system, _ = held.point
+            if held.assignment.interface == interface and system in watched:
                 self._detector.suspect(held.point, claimed=claimed)
 
     def _sweep(self) -> None:
+        """Probe the next held data points, and start over once all have had their turn."""
         points = list(islice(self._unswept, AT_ONCE))
         if not points:
             watched = self._view.current.single_owner
@@ -106,13 +110,13 @@ class DuplicateWatch:
     async def _identify(self, macs: list[str]) -> None:
         """Look up the own IPs of the hosts with these MAC addresses, and then update the alarms."""
         for mac in macs:
-            if mac not in self._own_ips:
+            if mac not in self._host_ips:
                 try:
                     ips = await self._kernel.neighbour_ips(mac)
                 except AddressError as error:
                     _log.warn("cannot look up {mac}: {error}", mac=mac, error=error)
                     ips = []
-                self._own_ips[mac] = [ip for ip in ips if ip not in self._view.current.vips]
+                self._host_ips[mac] = [ip for ip in ips if ip not in self._view.current.vips]
         for system in sorted(self._alarmed | self._found.keys()):
             self._alarm(AlarmCode.ADDRESS_CONFLICT, self._message(system), system)
         self._alarmed = set(self._found)
@@ -129,7 +133,7 @@ class DuplicateWatch:
 
     def _name(self, mac: str) -> str:
         """Describe the host with a MAC address: as a server if it is one, or else by its IP."""
-        ips = self._own_ips.get(mac, [])
+        ips = self._host_ips.get(mac, [])
         servers = {server.ip: id for id, server in self._view.current.config.servers.items()}
         for ip in ips:
             if ip in servers:

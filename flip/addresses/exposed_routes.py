@@ -16,7 +16,7 @@ from ipaddress import ip_address
 
 from flip.addresses.lifetimes import ANCHORS
 from flip.addresses.unmanaged import place_of
-from flip.addresses.view import data_of
+from flip.addresses.view import data_of, has_virtual_mac
 from flip.config import System
 from flip.kernel.addressing.device_routes import read_route, routes_through
 from flip.kernel.addressing.table import Table
@@ -48,12 +48,13 @@ def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, st
     vips = set()
     leased = set()
     for system in systems:
+        # The VIPs of an exclusive system always have a lifetime.
         expires = system.addressing and (system.exclusive or system.addressing.kernel_lease)
         for ip, vip in data_of(system):
             vips.add(ip)
-            _, datum, _ = vip
-            place = place_of(vip) if expires and ":" not in ip else None
-            if place and not system.points[datum].config.get("virtual_mac"):
+            is_ipv4 = ":" not in ip
+            place = place_of(vip) if expires and is_ipv4 else None
+            if place and not has_virtual_mac(vip):  # that one is on a macvlan, not the interface
                 leased.add((system.name, place.address.interface))
     unnumbered = _without_host_address(table, vips)
     return sorted((name, interface) for name, interface in leased if interface in unnumbered)
@@ -61,10 +62,13 @@ def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, st
 
 def _without_host_address(table: Table, vips: Collection[str]) -> set[str]:
     """Return the interfaces that have no IPv4 address, except VIPs and flip's other addresses."""
-    numbered = {
-        address.interface
-        for address, assigned in table.addresses.items()
-        if address.version == 4
-        and not (address.ip in vips or assigned.marked or ip_address(address.ip) in ANCHORS)
-    }
+    numbered = set()
+    for address, assigned in table.addresses.items():
+        if address.version != 4:
+            continue
+        # The kernel marks what flip adds since Linux 5.18. `ANCHORS` is the range of the addresses
+        # that carry the lifetime of a `shared_lease`.
+        is_flips = address.ip in vips or assigned.marked or ip_address(address.ip) in ANCHORS
+        if not is_flips:
+            numbered.add(address.interface)
     return table.links.keys() - numbered

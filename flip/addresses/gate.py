@@ -68,6 +68,9 @@ class _Muting(NamedTuple):
 class AnnouncementGate:
     """A `Transmitter` that applies R10, and a `flip.kernel.interface.AddressObserver`.
 
+    Without quorum, it has a `PassiveLink` for each link with VIPs. Those decide what is contested
+    or deaf, and `_mute` makes the kernel follow them.
+
     :param has_quorum: returns whether this node has quorum at this moment.
     """
 
@@ -113,7 +116,7 @@ class AnnouncementGate:
         """Why the kernel answers for a VIP that another host has, or None if it does not."""
         if self._refusal is None:
             return None
-        contested = self._wanted().entirely
+        contested = self._wanted_muting().entirely
         if not contested:
             return None
         return (
@@ -123,7 +126,7 @@ class AnnouncementGate:
 
     def leave_muted(self) -> MutedVips | None:
         """Keep the VIPs muted through a graceful restart; return what the next run must resume."""
-        entirely, requests = self._wanted()
+        entirely, requests = self._wanted_muting()
         if not (entirely or requests):
             return None
         try:
@@ -133,7 +136,8 @@ class AnnouncementGate:
             return None
         ips = frozenset(map(_zoned, entirely))
         deaf = frozenset(name for name, link in self._links.items() if link.deaf)
-        return MutedVips(descriptor, ips if len(ips) <= LISTED else None, deaf)
+        contested = ips if len(ips) <= LISTED else None  # None: treat every VIP as contested
+        return MutedVips(descriptor, contested, deaf)
 
     def resume(self, left: MutedVips) -> None:
         """Take over the previous run's muting without a gap, once the kernel has started."""
@@ -142,6 +146,7 @@ class AnnouncementGate:
             if name in left.deaf:
                 link.deafen()
             for address in self._present(name):
+                # None stands for all; see `leave_muted`.
                 if left.contested is None or left.contested & {address.ip, _zoned(address)}:
                     link.contest(address)
         self._mute()
@@ -153,9 +158,10 @@ class AnnouncementGate:
         """Announce addresses now if this node has quorum, and otherwise when a check allows it."""
         if self._has_quorum():
             return self._kernel.announce(addresses, kind)
+        kinds = tuple(AnnouncementKind) if kind is None else (kind,)
         for address in addresses:
             if link := self._link_of(address):
-                link.announce(address, AnnouncementKind if kind is None else (kind,))
+                link.announce(address, kinds)
         return succeed(None)
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
@@ -174,7 +180,8 @@ class AnnouncementGate:
     async def _probe(self, address: Address) -> str | None:
         mac = await self._kernel.probe(address)
         if mac is not None:
-            self.heard(address.interface, address.ip, True)
+            self.heard(address.interface, address.ip, claimed=True)
+            # The other host may have answered from a virtual MAC that this node has too.
             shared = Macvlan(address.interface, bytes.fromhex(mac.replace(":", "")))
             if self._first_on(shared) is not None:
                 await self.refresh(shared)  # the reply has led switches to the other host
@@ -208,6 +215,7 @@ class AnnouncementGate:
         """Ignore the change; each check reads the state of its link."""
 
     def _first_on(self, macvlan: Macvlan) -> Address | None:
+        """Return any address of a macvlan, or None if this host has none there."""
         name = macvlan.name
         addresses = self._kernel.addresses() if name in self._kernel.links() else ()
         return next((address for address in addresses if address.interface == name), None)
@@ -222,6 +230,7 @@ class AnnouncementGate:
         ]
 
     def _is_vip(self, address: Address) -> bool:
+        """Return whether an address is a VIP; a link-local IP is one only on its own link."""
         view = self._view.current
         ip = address.ip
         if ip not in view.link_local:
@@ -229,7 +238,7 @@ class AnnouncementGate:
         return listed_as(address, view.link_local[ip], self._kernel.links()) is not None
 
     def _link_of(self, address: Address) -> PassiveLink | None:
-        """Return the checks of an address's link, or None if that link cannot be probed."""
+        """Return an address's `PassiveLink`, started if need be; None if it cannot be probed."""
         links = self._kernel.links()
         name = parent_of(address.interface, links)
         if name not in self._links and not self._timers.stopped and can_probe(links.get(name)):
@@ -237,7 +246,7 @@ class AnnouncementGate:
             vips = partial(self._present, name)
             neighbours = NeighbourCheck(kernel, name, self._view)
             self._links[name] = PassiveLink(
-                self._clock, kernel, self._rng, name, neighbours, vips, self._mute_soon
+                self._clock, kernel, self._rng, name, neighbours, vips=vips, changed=self._mute_soon
             )
         return self._links.get(name)
 
@@ -246,11 +255,14 @@ class AnnouncementGate:
             link.stop()
         self._links.clear()
 
+    def _is_muting(self) -> bool:
+        return bool(self._muted.entirely or self._muted.requests)
+
     def _mute_soon(self) -> None:
-        if self._links or any(self._muted):
+        if self._links or self._is_muting():
             self._timers.start(0, self._mute)
 
-    def _wanted(self) -> _Muting:
+    def _wanted_muting(self) -> _Muting:
         """Return the addresses to mute entirely, and those whose requests to mute."""
         entirely = []
         requests = []
@@ -262,8 +274,8 @@ class AnnouncementGate:
 
     def _mute(self) -> None:
         self._timers.cancel(self._mute)
-        entirely, requests = self._wanted()
-        if not (entirely or requests or any(self._muted)):
+        entirely, requests = self._wanted_muting()
+        if not (entirely or requests or self._is_muting()):
             return
         try:
             self._kernel.mute(entirely, requests)

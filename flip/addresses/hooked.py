@@ -65,6 +65,9 @@ class _Requests(LineOnlyReceiver):
 class HookedAddresses:
     """Runs an `AnnouncementGate` for the systems with hooks, while this node has no quorum.
 
+    The socket opens as soon as quorum is missing. The kernel connection, and then the gate, follow
+    once `STARTUP` has passed, or earlier if a hook sends a request or VIPs were left muted.
+
     :param kernel: returns a new connection to the host's network stack.
     :param muted: what the previous run has left muted.
     :ivar name: the socket's name, which hooks receive as FLIP_GATE.
@@ -86,7 +89,7 @@ class HookedAddresses:
         self._view = ViewHolder(config, {})  # has systems only while there is a gate
         self._connect = kernel
         self._left_muted = muted
-        self._reconciler: Reconciler | None = None
+        self._reconciler: Reconciler | None = None  # set between `start` and `stop`
         self._port: Any = None
         self._closing = False  # the socket's name is still in use
         self._refused = False  # the gate could not start; not retried until quorum has returned
@@ -123,7 +126,7 @@ class HookedAddresses:
         return {
             name: state.system
             for name, state in systems.items()
-            if state.hooks["alive"].argv[-1:] == (str(OWN / "ip_up"),)
+            if state.hooks["alive"].argv[-1:] == (str(OWN / "ip_up"),)  # after its interpreter
         }
 
     def _evaluate(self) -> None:
@@ -132,10 +135,10 @@ class HookedAddresses:
             self._refused = False
             self._close()
             return
-        if self._refused or all(
-            state.system.provider for state in self._reconciler.systems.values()
-        ):
+        if self._refused:
             return
+        if all(state.system.provider for state in self._reconciler.systems.values()):
+            return  # no system has hooks, and the provider has a gate of its own
         self._listen()
         if self.gate is not None and self._kernel is not None:
             self._view.set(self._config, self._systems())
@@ -174,7 +177,7 @@ class HookedAddresses:
                 await kernel.start()
                 self._opened(kernel)
         except (FlipError, CancelledError) as error:
-            if kernel is self._kernel:
+            if kernel is self._kernel:  # otherwise `_close` has ended this attempt
                 self._refused = True
                 self._close()
                 self._report(str(error))
@@ -182,9 +185,11 @@ class HookedAddresses:
     def _opened(self, kernel: Kernel) -> None:
         from flip.addresses.gate import AnnouncementGate
 
-        if kernel is self._kernel:
+        if kernel is self._kernel:  # otherwise `_close` has ended this attempt
             # This gate ends when quorum returns, so it never lets an announcement pass unchecked.
-            gate = AnnouncementGate(self._reactor, kernel, self._rng, lambda: False, self._view)
+            gate = AnnouncementGate(
+                self._reactor, kernel, self._rng, has_quorum=lambda: False, view=self._view
+            )
             self.gate = gate
             kernel.observe(gate)
             self._evaluate()
@@ -204,6 +209,7 @@ class HookedAddresses:
         )
 
     def _close(self) -> None:
+        """Close whatever is open, and end any muting that the previous run has left."""
         gate = self.gate
         kernel = self._kernel
         port = self._port

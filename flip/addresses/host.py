@@ -31,11 +31,13 @@ from flip.programs.call import HookCall, HookResult
 class KernelGuard:
     """A `flip.guard.interface.Guard` that relies on valid lifetimes instead of a process.
 
+    A guard releases exclusive resources by their deadline, even if the daemon is dead or stalled.
+
     It never reports a forced release: while the daemon runs, the reconciler releases in time, and
     otherwise there is no daemon to report to.
     """
 
-    fencing = None
+    fencing = None  # it has no watchdog device
 
     def __init__(
         self, provider: AddressProvider, lifetimes: Lifetimes, renewals: RenewalScheduler
@@ -58,7 +60,7 @@ class KernelGuard:
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """Set the deadlines that bound these data points' lifetimes; restore expired addresses."""
-        if isinstance(deadlines, CommonDeadline):
+        if isinstance(deadlines, CommonDeadline):  # the keys of `downs` are its data points
             self._lifetimes.arm(deadlines.system, deadlines.downs, deadlines.at)
         else:
             for (system, datum), deadline in deadlines.items():
@@ -86,7 +88,13 @@ class KernelGuard:
     @property
     def condition(self) -> GuardHealth:
         """The guard's current health."""
-        return GuardHealth(None, self._provider.ready, self._lifetimes.armed, 0, None)
+        return GuardHealth(
+            pid=None,
+            ready=self._provider.ready,
+            armed=self._lifetimes.armed,
+            restarts=0,
+            trouble=None,
+        )
 
     def start(self) -> None:
         """Do nothing, because there is no process to start."""
@@ -137,8 +145,8 @@ class HostAddresses:
             kernel,
             managed,
             lifetimes,
-            observers,
-            recorded,
+            announcer=observers,
+            recorded=recorded,
             batch=batch,
             acquired=observers.acquired,
             config_of=self.detector.config_of,
@@ -157,7 +165,7 @@ class HostAddresses:
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
         self.systems = systems
-        self.lifetimes.switch(systems)
+        self.lifetimes.switch(systems)  # first, because the renewals take their intervals from it
         self.renewals.switch(systems)
         self.detector.switch(systems)
 

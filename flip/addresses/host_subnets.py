@@ -22,8 +22,9 @@ class HostSubnets:
     """Gossips this host's subnets, and collects those of all nodes.
 
     :param publish: sets `subnets` in this node's record.
-    :ivar known: only grows, because all hosts may lose their addresses, and because the field is
-        empty while a peer restarts or if an older node has relayed the record.
+    :ivar known: the subnets in which any node has had an address of its own.
+        It only grows, because all hosts may lose their addresses, and because a record's `subnets`
+        is empty while that peer restarts or if an older node has relayed the record.
     """
 
     def __init__(
@@ -35,6 +36,7 @@ class HostSubnets:
         self._view = view
         self._publish = publish
         self._learned: Callable[[], None] = lambda: None
+        # The inputs of the last `survey`, which is skipped while they stay the same.
         self._surveyed: tuple[frozenset[Address], Sequence[RouteNeed]] | None = None
 
     def start(self, learned: Callable[[], None]) -> None:

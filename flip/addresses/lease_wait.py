@@ -42,21 +42,24 @@ class LeaseWait:
         self._clock = clock
         self._roster = roster
         self._mark = mark
-        self._down: dict[str, float] = {}  # when the wait starts, by node
+        self._wait_starts: dict[str, float] = {}  # by down node; it may be in the future
         self._timers = Timers(clock)
         self.switch(config, systems)
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
         """Apply a new configuration, also to the waits that have begun."""
-        self._waits: dict[str, float] = {}  # seconds, by system
+        self._durations: dict[str, float] = {}  # seconds, by system
         for name, system in systems.items():
             addressing = system.addressing
             if addressing is not None and addressing.wait_for_lease:
-                self._waits[name] = addressing.kernel_lease + lateness(addressing.kernel_lease)
-        self._servers = {name: frozenset(config.servers_of(name)) for name in self._waits}
-        self._down = {id: since for id, since in self._down.items() if id in self._roster}
+                # The kernel may remove an address some time after its lifetime has ended.
+                self._durations[name] = addressing.kernel_lease + lateness(addressing.kernel_lease)
+        self._servers = {name: frozenset(config.servers_of(name)) for name in self._durations}
+        self._wait_starts = {
+            id: since for id, since in self._wait_starts.items() if id in self._roster
+        }
         self._timers.clear()
-        for member in self._down:
+        for member in self._wait_starts:
             self._schedule(member)
 
     def learn(self, change: Change) -> None:
@@ -68,41 +71,41 @@ class LeaseWait:
         member = change.member
         if change.state is not State.DOWN:
             self._forget(member)
-        elif member not in self._down and member != self._roster.me:
+        elif member not in self._wait_starts and member != self._roster.me:
             claims = change.claims or {}
-            claimed_points = sum(len(claims.get(name, ())) for name in self._waits)
+            claimed_points = sum(len(claims.get(name, ())) for name in self._durations)
             # The wait starts later by the time that its kernel needs to remove that many addresses.
-            self._down[member] = self._clock.seconds() + sweep(claimed_points)
+            self._wait_starts[member] = self._clock.seconds() + sweep(claimed_points)
             self._schedule(member)
 
     def memory(self) -> LeaseWaitMemory:
         """Return the current state."""
-        return LeaseWaitMemory(tuple(self._down.items()))
+        return LeaseWaitMemory(tuple(self._wait_starts.items()))
 
     def resume(self, memory: LeaseWaitMemory) -> None:
         """Continue the previous run's waits."""
         for member, since in memory.down:
             if member in self._roster and self._roster.state(member) is State.DOWN:
                 self._forget(member)
-                self._down[member] = since
+                self._wait_starts[member] = since
                 self._schedule(member)
 
     def _schedule(self, member: str) -> None:
-        for name, wait in self._waits.items():
-            left = self._down[member] + wait - self._clock.seconds()
+        for name, wait in self._durations.items():
+            left = self._wait_starts[member] + wait - self._clock.seconds()
             if left > 0 and member in self._servers[name]:
                 self._timers.start(left, self._over, member, name)
 
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points may currently have to wait."""
-        return bool(self._down) and system in self._waits
+        return bool(self._wait_starts) and system in self._durations
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point must not be acquired yet, or None."""
-        wait = self._waits.get(system)
+        wait = self._durations.get(system)
         if wait is None:
             return None
-        for member, since in self._down.items():
+        for member, since in self._wait_starts.items():
             waiting = self._timers.pending(self._over, member, system)
             if waiting and self._may_have(member, system, datum):
                 left = max(0.0, since + wait - self._clock.seconds())
@@ -117,6 +120,7 @@ class LeaseWait:
         self._timers.stop()
 
     def _may_have(self, member: str, system: str, datum: str) -> bool:
+        """Return whether a node has claimed a data point, or its claims are unknown."""
         claims = self._roster[member].claims
         return claims is None or datum in claims.get(system, {})
 
@@ -125,6 +129,6 @@ class LeaseWait:
         self._mark(system)
 
     def _forget(self, member: str) -> None:
-        self._down.pop(member, None)
-        for name in self._waits:
+        self._wait_starts.pop(member, None)
+        for name in self._durations:
             self._timers.cancel(self._over, member, name)

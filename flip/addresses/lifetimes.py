@@ -30,7 +30,7 @@ SHORTEST = 1  # second; 0 would be invalid
 RENEWALS = 3  # per kernel lease
 GRANTED = 4  # renewals per period that a grant covers, the same rate as for the grants
 SPREAD = 0.25  # maximum seconds between the deadlines of data points that are renewed together
-ANCHORS = IPv4Network("127.128.0.0/10")
+ANCHORS = IPv4Network("127.128.0.0/10")  # the loopback addresses from which anchors are picked
 
 # The `valid`, `by` and `anchor` arguments of `flip.addresses.managed.Assignment.additions`.
 Terms = tuple[int | None, float | None, str | None]
@@ -53,13 +53,14 @@ class Lifetimes:
         self.unshared: set[str] = set()
         self.until = -math.inf
         self._expiring: set[str] = set()  # systems whose anchor cannot be renewed
+        # By system, and then by data point.
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # cache of sorted distinct deadlines
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
-        self._leases = {
+        self._leases = {  # the `kernel_lease` setting, by system
             name: system.addressing.kernel_lease
             for name, system in systems.items()
             if system.addressing is not None
@@ -125,7 +126,7 @@ class Lifetimes:
         system, datum = point
         deadline = self._deadlines[system].get(datum)
         if deadline is None:
-            return -math.inf
+            return -math.inf  # it has no grants, so it must not be present at all
         shared = self._anchor(system) is not None
         return (self._sorted_deadlines(system)[0] if shared else deadline) - self._sweep(system)
 
@@ -145,8 +146,9 @@ class Lifetimes:
 
         :raises HookFailed: an exclusive data point's grants end too soon.
         """
-        if point[0] not in self._exclusive_leases:
-            lease = self._leases.get(point[0])
+        system, _ = point
+        if system not in self._exclusive_leases:
+            lease = self._leases.get(system)
             return math.floor(max(lease, self.until - now)) if lease else None
         left = self._end(point) - now
         if left < SHORTEST:
@@ -156,15 +158,17 @@ class Lifetimes:
                 else "address: no valid lease"
             )
         # After a change to a shorter lease, grants outlast the lifetimes that its margin covers.
-        return math.floor(min(left, self._exclusive_leases[point[0]]))
+        return math.floor(min(left, self._exclusive_leases[system]))
 
     def by(self, point: Point) -> float | None:
         """Return the time by which a data point's addresses must expire, or None if unbounded."""
-        return self._end(point) if point[0] in self._exclusive_leases else None
+        system, _ = point
+        return self._end(point) if system in self._exclusive_leases else None
 
     def bounds(self, point: Point) -> tuple[float | None, str | None]:
         """Return the `by` and `anchor` values for adding a data point's addresses."""
-        return self.by(point), self._anchor(point[0])
+        system, _ = point
+        return self.by(point), self._anchor(system)
 
     def terms(self, now: float) -> Callable[[Point], Terms]:
         """Return a function that computes `valid` and `bounds` for one batch of data points.
@@ -174,7 +178,7 @@ class Lifetimes:
         common: dict[str, Terms] = {}
 
         def terms(point: Point) -> Terms:
-            system = point[0]
+            system, _ = point
             point_terms = common.get(system)
             if point_terms is None:
                 point_terms = self.valid(point, now), *self.bounds(point)
@@ -189,13 +193,11 @@ class Lifetimes:
         if self._is_unshared(system):
             return None
         if system in self.anchors or len(self._sorted_deadlines(system)) <= 1:
-            return next(points)
+            return next(points)  # `_end` is the same for all of them
         points_by_end = {self._end(point): point for point in points}
-        return (
-            points_by_end[min(points_by_end)]
-            if max(points_by_end) - min(points_by_end) <= SPREAD
-            else None
-        )
+        earliest = min(points_by_end)
+        spread = max(points_by_end) - earliest
+        return points_by_end[earliest] if spread <= SPREAD else None
 
     def exact(self, deadline: float, now: float) -> float | None:
         """Return when to renew so that the lifetime ends just before a deadline.
@@ -207,4 +209,5 @@ class Lifetimes:
         if left < SHORTEST:
             return None
         fraction = left - math.floor(left)
+        # The timer aims at `LEAD` before the boundary; within `LEAD` of that aim is close enough.
         return None if fraction <= 2 * LEAD else now + fraction - LEAD

@@ -72,7 +72,7 @@ class SharedLeaseCheck:
         for name, anchor in self._lifetimes.anchors.items():
             present = sorted(self._kernel.links().keys() & self._interfaces.get(name, ()))
             obstacles = (self._kernel.anchor_obstacle(interface, anchor) for interface in present)
-            reason = self._suspend(name) or next(filter(None, obstacles), None)
+            reason = self._update_suspension(name) or _first(obstacles)
             message = None
             if reason:
                 message = (
@@ -81,10 +81,10 @@ class SharedLeaseCheck:
                 )
             self._alarm(AlarmCode.LEASE_NOT_SHARED, message, name)
 
-    def _suspend(self, name: str) -> str | None:
+    def _update_suspension(self, name: str) -> str | None:
         """Keep a system from using its anchor if a VIP would not answer then, and return why."""
         obstacles = map(self._kernel.sharing_obstacle, self._vips.get(name, ()))
-        reason = next(filter(None, obstacles), None)
+        reason = _first(obstacles)
         if reason is None:
             self._lifetimes.unshared.discard(name)
         else:
@@ -145,13 +145,15 @@ class LinkMonitor:
         self._eligibility = eligibility
         self._recovered = recovered
         self._events = events
-        self._known: dict[str, Link] = {}  # as of the last notification
+        self._timers = Timers(clock)
         self._initialized = False  # `evaluate` has run
         self._resumed = False  # the previous run's state was restored before that
-        self._lost: dict[str, float] = {}  # see `LinksMemory`
-        self._timers = Timers(clock)
-        self._causes: dict[tuple[str, str], str] = {}  # by system and interface
-        self._problems: dict[str, tuple[str, float]] = {}  # problem and its start, by interface
+        # The links. A problem is logged at once, but may cause an exclusion only after a delay.
+        self._known: dict[str, Link] = {}  # as of the last notification
+        self._lost: dict[str, float] = {}  # when each link that was up has gone down
+        self._problems: dict[str, tuple[str, float]] = {}  # as logged, with its start, by interface
+        self._causes: dict[tuple[str, str], str] = {}  # of exclusions, by system and interface
+        # The host's settings and routes.
         self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
         self._needs: dict[str, list[RouteNeed]] | None = None  # likewise
         self._subnets = subnets
@@ -162,7 +164,7 @@ class LinkMonitor:
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
-        self._vips = {
+        self._vips = {  # keep the cached VIPs of the unchanged systems
             name: vips
             for name, vips in self._vips.items()
             if systems.get(name) is self._systems[name]
@@ -182,11 +184,11 @@ class LinkMonitor:
     def memory(self) -> LinksMemory:
         """Return the current state."""
         return LinksMemory(
-            tuple((*key, cause) for key, cause in self._causes.items()),
-            tuple((name, *problem) for name, problem in self._problems.items()),
-            tuple(self._obstacles.items()),
-            tuple(self._lost.items()),
-            tuple(sorted(map(str, self._subnets.known))) if self._subnets else (),
+            causes=tuple((*key, cause) for key, cause in self._causes.items()),
+            problems=tuple((name, *problem) for name, problem in self._problems.items()),
+            obstacles=tuple(self._obstacles.items()),
+            lost=tuple(self._lost.items()),
+            subnets=tuple(sorted(map(str, self._subnets.known))) if self._subnets else (),
         )
 
     def resume(self, memory: LinksMemory) -> None:
@@ -266,21 +268,21 @@ class LinkMonitor:
             self._report_link(name, cause)
         self._report_port(name)
         for system in self._interfaces:
-            self._judge(system, name)
+            self._apply_link_state(system, name)
 
-    def _judge(self, system: str, name: str) -> None:
+    def _apply_link_state(self, system: str, name: str) -> None:
         """Update a system's eligibility for the state of an interface, once that counts."""
-        self._timers.cancel(self._judge, system, name)
+        self._timers.cancel(self._apply_link_state, system, name)
         if name not in self._interfaces.get(system, ()):
             return
         link = self._known.get(name)
         cause = link_problem(name, link)
         if link is not None and is_unwatched(self._systems[system], name):
             cause = None
-        elif name in self._lost and (system, name) not in self._causes:
+        elif name in self._lost and (system, name) not in self._causes:  # it may be a flap
             left = self._lost[name] + self._systems[system].fall_after(name) - self._clock.seconds()
             if left > 0:
-                self._timers.start(left, self._judge, system, name)
+                self._timers.start(left, self._apply_link_state, system, name)
                 cause = None
         self._update_eligibility((system, name), cause or self._port_cause(system, link))
 
@@ -298,10 +300,10 @@ class LinkMonitor:
             excluded = name in self._obstacles
             no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
             obstacles = map(self._kernel.setting_obstacle, self._vips[name])
-            self._update_obstacle(name, next(filter(None, obstacles), no_route))
+            self._update_obstacle(name, _first(obstacles) or no_route)
             flaws = map(self._kernel.setting_flaw, self._vips[name])
             route_flaw = self._reply_routes.flaw(system, needs[name])
-            self._update_flaw(name, next(filter(None, flaws), route_flaw))
+            self._update_flaw(name, _first(flaws) or route_flaw)
 
     def _update_flaw(self, system: str, flaw: str | None) -> None:
         if flaw != self._flaws.pop(system, None):
@@ -329,7 +331,7 @@ class LinkMonitor:
         return any(name in names for names in self._interfaces.values())
 
     def _port_cause(self, system: str, link: Link | None) -> str | None:
-        """Return why a port cannot serve a system. For IPv4, the master device answers ARP."""
+        """Return why a bridge or bond port cannot serve IPv6 VIPs; its master answers ARP."""
         if link and link.port and link.name in interfaces(self._systems[system], version=6):
             return f"{link.name} is a {link.port} port"
         return None
@@ -371,6 +373,11 @@ class LinkMonitor:
             self._recovered(system)
 
 
+def _first(problems: Iterable[str | None]) -> str | None:
+    """Return the first problem that is present, or None."""
+    return next(filter(None, problems), None)
+
+
 def interfaces(system: System, version: int | None = None) -> frozenset[str]:
     """Return the interfaces of a system's addresses, optionally of one IP version only."""
 
@@ -378,8 +385,10 @@ def interfaces(system: System, version: int | None = None) -> frozenset[str]:
         versions = (6 if ":" in member else 4 for member in members)
         return any(version in (None, member_version) for member_version in versions)
 
+    # Only the data points in `special` have their own members or config.
     configs = [point.config for point in system.special.values() if selected(point.members)]
-    if not system.data or selected(datum for datum in system.data if datum not in system.special):
+    plain = (datum for datum in system.data if datum not in system.special)
+    if not system.data or selected(plain):
         configs.append(system.config)
     return frozenset(config["interface"] for config in configs if "interface" in config)
 

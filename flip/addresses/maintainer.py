@@ -3,6 +3,9 @@
 `flip.addresses.renewals` decides when to renew, and `flip.addresses.repair` when to restore. Both
 are the same request to the kernel: adding an address that is present only sets its lifetime. The
 error ETIME means that a request was too late for the deadline of an exclusive data point.
+
+A data point's `term` holds when its lifetime `ends`, and in `asked` the end that a renewal in
+flight has requested; `asked` is -inf otherwise.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ class AddressMaintainer:
         self._lifetimes = lifetimes
         self._observer = observer
         self._alarm = alarm
-        self._failing: dict[Point, str] = {}
+        self._failing: dict[Point, str] = {}  # why the last renewal has failed
         self._timers = Timers(clock)
 
     def stop(self) -> None:
@@ -83,7 +86,8 @@ class AddressMaintainer:
             held = self._managed.by_point.get(point)
             if held is None:
                 continue
-            if self.has_expired(held, now) and not self._lifetimes.exclusive(point[0]):
+            system, _ = point
+            if self.has_expired(held, now) and not self._lifetimes.exclusive(system):
                 lost.append(point)  # an exclusive one may be restored while its grants last
                 continue
             try:
@@ -93,7 +97,8 @@ class AddressMaintainer:
         self.expire(lost)
         for held, valid in renewed:
             self._managed.ungroup(held)
-            held.term = LifetimeTerm(held.term.ends, -math.inf if valid is None else now + valid)
+            asked = -math.inf if valid is None else now + valid
+            held.term = LifetimeTerm(held.term.ends, asked)  # a new one: its group keeps the old
         additions = [
             held.assignment.additions(valid, *self._lifetimes.bounds(held.point))
             for held, valid in renewed
@@ -116,6 +121,7 @@ class AddressMaintainer:
         by, anchor = self._lifetimes.bounds(first)
         ends = None if valid is None else now + valid
         term = group.term
+        # The request is built once per group; later renewals only set its lifetime.
         renewal = group.renewal = group.renewal or Renewal(
             addition
             for held in group.each
@@ -126,7 +132,7 @@ class AddressMaintainer:
         term.asked = -math.inf if ends is None else ends
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
-            if any(errors):
+            if any(errors):  # the results differ, so each data point needs a term of its own
                 for held in group.each:
                     if held.term is term:
                         self._managed.ungroup(held)
@@ -188,7 +194,7 @@ class AddressMaintainer:
             }
             if not refused:  # otherwise the failed address keeps its previous expiry
                 held.term.ends = None if valid is None else sent_at + valid
-            if held.missing - refused.keys():
+            if held.missing - refused.keys():  # a missing address was added
                 restored.append(held)
             self._managed.set_missing(held, held.missing & refused.keys())
             if refused:

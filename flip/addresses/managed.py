@@ -121,7 +121,8 @@ class ManagedAddresses:
         """Track a data point as held, replacing any earlier record of it."""
         if held.point in self._points:
             self.forget(held.point)
-        self.ungrouped[held.point[0]][held.point] = None
+        system, _ = held.point
+        self.ungrouped[system][held.point] = None
         self._points[held.point] = held
         for address in held.assignment.addresses:
             self._owners[address] = held.point
@@ -132,7 +133,8 @@ class ManagedAddresses:
         if held is None:
             return
         self._mark_group_broken(held)
-        self.ungrouped[point[0]].pop(point, None)
+        system, _ = point
+        self.ungrouped[system].pop(point, None)
         self.incomplete.discard(point)
         for address in held.assignment.addresses:
             if self._owners.get(address) == point:
@@ -181,11 +183,13 @@ class ManagedAddresses:
     def ungroup(self, held: ManagedPoint) -> None:
         """Take a data point out of its group, to be renewed individually."""
         self._mark_group_broken(held)
-        self.ungrouped[held.point[0]][held.point] = None
+        system, _ = held.point
+        self.ungrouped[system][held.point] = None
 
     def _mark_group_broken(self, held: ManagedPoint) -> None:
         """Note that a data point is leaving its group, which is the one that shares its term."""
-        for group in self.groups[held.point[0]]:
+        system, _ = held.point
+        for group in self.groups[system]:
             if group.term is held.term:
                 group.whole = False
 
@@ -199,6 +203,7 @@ class ManagedAddresses:
 
         :param there: the addresses that the kernel has.
         """
+        # The data point and the kernel's entry for each address, without a Python call for each.
         states = zip(self._owners.values(), map(there.get, self._owners), strict=True)
         return {point for point, assigned in states if assigned is None or not assigned.serving}
 
@@ -251,9 +256,10 @@ class Assignment(NamedTuple):
         """
         label = self.label
         macvlan = self.macvlan
+        marked = True  # named here, because keyword arguments would slow down each address
         return [
             AddAddress(
-                address, valid, label if address.version == 4 else None, by, True, anchor, macvlan
+                address, valid, label if address.version == 4 else None, by, marked, anchor, macvlan
             )
             for address in self.addresses
         ]

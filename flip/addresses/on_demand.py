@@ -45,6 +45,8 @@ class OnDemandAddresses:
 
     The reconciler and the provider call each other, so the provider has two halves. `prepare`
     builds the one that the reconciler calls, and `start` or `switched` the one that calls it.
+    The node calls `prepare`, then builds or switches the reconciler, and then calls `start` for its
+    first configuration, or `switched` for a later one.
 
     :param kernel: connects to the host's network stack; None if this node cannot manage addresses.
     :param processes: runs the hooks that are programs.
@@ -74,7 +76,8 @@ class OnDemandAddresses:
         self._events = events
         self._alarm = alarm
         self._host: HostAddresses | None = None
-        self._configs: set[str] = set()  # of the addresses that the journal records
+        # The JSON configs of the VIPs that the previous run held; `prepare` reads them for `start`.
+        self._configs: set[str] = set()
 
     def prepare(self, config: Config, hooks: Mapping[str, Mapping[str, Hook]]) -> Guard | None:
         """Apply a configuration before the reconciler does, and return the guard for VIPs, if any.
@@ -140,7 +143,7 @@ class OnDemandAddresses:
     def switched(self, config: Config, reconciler: Reconciler, membership: Membership) -> None:
         """Finish a configuration change, after the reconciler has applied it."""
         if self.service is None:
-            self.start(config, reconciler, membership, {}, None)
+            self.start(config, reconciler, membership, anchors={}, muted=None)
         else:
             self.service.switched()
 
@@ -155,6 +158,7 @@ class _Prober(Protocol):
 
 
 def _probe_failed(failure: Failure) -> HookResult:
+    """Raise a failed check as a failed hook, and any other error as it is."""
     error = failure.value
     if isinstance(error, CheckFailed):
         raise HookFailed(error.details)
@@ -177,7 +181,7 @@ class HookDispatcher:
         """Run a call with the provider or as a process; fail with `HookFailed`."""
         if call.hook is PROBE and self.prober is not None:
             probe = self.prober().probe(call.system, VERIFY_NAME)
-            return probe.addCallbacks(lambda _: HookResult(0.0), _probe_failed)
+            return probe.addCallbacks(lambda _: HookResult(duration=0.0), _probe_failed)
         if call.hook.provided and self.provider is not None:
             return run_with_service(call, self._processes.run, self.provider.run)
         return self._processes.run(call)

@@ -89,7 +89,7 @@ class OwnerProofs:
         self._announce = announce
         self._challenges: dict[int, _Challenge] = {}  # by nonce
         self._kept: dict[str, float] = {}  # by system, the last proof to a peer that has given way
-        self._last_error: str | None = None
+        self._last_error: str | None = None  # so that a repeated one is logged once
 
     def switch(self) -> None:
         """Apply the active configuration."""
@@ -99,10 +99,12 @@ class OwnerProofs:
         self._challenges.clear()
         self.systems = set()
         peers = [id for id in config.servers if id != config.id]
-        if config.witness_counts and len(peers) == 1 and self._keys():
+        is_witness_pair = config.witness_counts and len(peers) == 1
+        if is_witness_pair and self._keys():
             self.peer = peers[0]
             for name in view.single_owner & config.systems.keys():
                 system = view.systems[name]
+                # With a role check, R11 chooses the owner instead.
                 if system.addressing and system.addressing.kernel_lease and not system.role_check:
                     self.systems.add(name)
         if bool(self.systems) != was_listening:
@@ -126,6 +128,7 @@ class OwnerProofs:
         """Handle a token from the link: a proof for a pending challenge, or a challenge."""
         self._discard(self._has_expired)
         for nonce, challenge in self._challenges.items():
+            # A data point's tokens travel with its first address; see `_send`.
             if challenge.assignment.addresses[0].ip != ip:
                 continue
             token = self._read(data, interface, challenge.assignment)
@@ -161,12 +164,14 @@ class OwnerProofs:
             return
         self._discard(lambda challenge: challenge.point == held.point)
         self._send(held.assignment, ProofToken(TokenKind.PROOF, rank, token.nonce))
-        if token.rank.tenure:
+        if token.rank.tenure:  # the challenger holds it too
             self._announce([held])  # the peer has drawn the clients, and is about to release (R6)
         else:
-            self._kept[held.point[0]] = self._clock.seconds()
+            system, _ = held.point
+            self._kept[system] = self._clock.seconds()
 
     def _serves(self, held: ManagedPoint) -> bool:
+        """Return whether this node has quorum, and holds a data point with all its addresses."""
         name, datum = held.point
         holding = self._reconciler.systems[name].holdings.get(datum)
         if holding is None or holding.phase is not Phase.HELD or holding.missing or held.missing:
@@ -193,7 +198,8 @@ class OwnerProofs:
         elif holding.taken is None:  # adopted from the previous run
             tenure = LONGEST_TENURE
         else:
-            tenure = 1 + int(1000 * (self._clock.seconds() - holding.taken))
+            held_ms = int(1000 * (self._clock.seconds() - holding.taken))
+            tenure = held_ms + 1  # never 0, which means not held
         return OwnerRank(state, min(penalty, HIGHEST_PENALTY), min(tenure, LONGEST_TENURE))
 
     def _has_expired(self, challenge: _Challenge) -> bool:
@@ -205,6 +211,7 @@ class OwnerProofs:
                 del self._challenges[nonce]
 
     def _read(self, data: bytes, interface: str, assignment: Assignment) -> ProofToken | None:
+        """Return the token if the peer has signed it for these addresses, on their link."""
         if interface != assignment.addresses[0].interface:
             return None
         return verified(data, self._keys(), self.peer, _ips(assignment))

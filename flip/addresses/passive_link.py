@@ -63,23 +63,27 @@ class NeighbourCheck:
         """
         responder = self._responder
         self._responder = None
-        ips = await self._next() if responder is None else [responder]
+        ips = await self._next_neighbours() if responder is None else [responder]
         sources = self._sources()
-        asked = {ip: self._request(ip, sources) for ip in ips if ":" not in ip or 6 in sources}
+        has_ipv6_source = 6 in sources
+        askable = [ip for ip in ips if ":" not in ip or has_ipv6_source]
+        asked = {ip: self._request(ip, sources) for ip in askable}
         macs = await gatherResults(list(asked.values()), consumeErrors=True)
         self._responder = next((ip for ip, mac in zip(asked, macs, strict=True) if mac), None)
         return self._responder is not None
 
-    async def _next(self) -> list[str]:
+    async def _next_neighbours(self) -> list[str]:
         """Return the neighbours that have not been asked for the longest time, new ones first."""
         cached = await self._kernel.neighbours_on(self._interface)
         config = self._view.current.config
         peers = (server.ip for id, server in config.servers.items() if id != config.id)
         candidates = dict.fromkeys([*cached, *peers])
+        # An IP with `places` is on this host, and so is no neighbour.
         new = [ip for ip in candidates if ip not in self._asked and not self._kernel.places(ip)]
         order = [*new, *(ip for ip in self._asked if ip in candidates)]
-        self._asked = dict.fromkeys([*order[NEIGHBOURS:], *order[:NEIGHBOURS]])
-        return order[:NEIGHBOURS]
+        chosen = order[:NEIGHBOURS]
+        self._asked = dict.fromkeys([*order[NEIGHBOURS:], *chosen])
+        return chosen
 
     def _sources(self) -> dict[int, str]:
         """Return one of the host's own IPs on the link for each IP version, link-local if any."""
@@ -129,15 +133,18 @@ class PassiveLink:
         self._neighbours = neighbours
         self._vips = vips
         self._changed = changed
+        # What waits for a check to allow it.
         self._announcements: dict[Address, set[AnnouncementKind]] = {}
         self._refreshes: dict[Address, Macvlan] = {}
+        # The addresses to check, in order.
         self._urgent: dict[Address, None] = {}
         self._routine: dict[Address, None] = {}  # the rest of the current pass over all addresses
+        # The results.
         self._answered: set[Address] = set()  # by another host, since the check began
-        self._unanswered_checks = 0  # consecutive checks of contested addresses without any answer
-        self._unheard = 0  # consecutive checks without a neighbour's answer
+        self._checks_without_owner = 0  # in a row, of contested addresses, without any reply
+        self._checks_without_neighbour = 0  # in a row, in which no neighbour answered
         self._earliest = clock.seconds()  # start of the next check
-        self._reported = -LOG_INTERVAL
+        self._reported = -LOG_INTERVAL  # when a failure was last logged
         self._timers = Timers(clock)
         self._timers.start(0, self._begin)
 
@@ -159,7 +166,7 @@ class PassiveLink:
         new = address not in self.contested
         self._answered.add(address)
         self.contested[address] = 0
-        self._unanswered_checks = 0
+        self._checks_without_owner = 0
         if first:  # a host that took over one address has probably taken over the others
             self.hasten(vip for vip in self._vips() if vip != address)
         if new:
@@ -167,7 +174,7 @@ class PassiveLink:
 
     def deafen(self) -> None:
         """Assume that no neighbour answers, until one does."""
-        self._set_unheard(DEAF)
+        self._set_checks_without_neighbour(DEAF)
 
     def hasten(self, addresses: Iterable[Address]) -> None:
         """Check these addresses before the others."""
@@ -190,11 +197,12 @@ class PassiveLink:
             self.hasten(())  # start earlier if urgent addresses are waiting
 
     async def _check(self) -> None:
+        """Probe the next batch, update the contests, and send what the result allows."""
         self._earliest = self._clock.seconds() + PAUSE
         batch = self._next_batch()
         link = self._kernel.links().get(self._interface)
         if link is None or not link.up:  # silence means nothing, so other owners are remembered
-            self._set_unheard(DEAF)
+            self._set_checks_without_neighbour(DEAF)
             return
         self._answered.clear()
         if not batch:
@@ -204,11 +212,11 @@ class PassiveLink:
             heard &= await self._round(self._unanswered(batch))
             if self._timers.stopped:
                 return
-        self._set_unheard(0 if heard else self._unheard + 1)
+        self._set_checks_without_neighbour(0 if heard else self._checks_without_neighbour + 1)
         silent = self._unanswered(batch)
         self._count_misses(silent)
         self._send(silent if heard else ())
-        for address in batch:
+        for address in batch:  # sent or not, because the next refresh soon follows
             self._refreshes.pop(address, None)
 
     def _unanswered(self, batch: Iterable[Address]) -> list[Address]:
@@ -246,6 +254,8 @@ class PassiveLink:
         return all(results) and self._clock.seconds() - began < FRESH
 
     def _probe(self, address: Address) -> Deferred[bool]:
+        """Probe on the parent link; fire with True once it has ended, whatever the answer."""
+
         def probed(mac: str | None) -> bool:
             if mac is not None:
                 self.contest(address)
@@ -253,11 +263,11 @@ class PassiveLink:
 
         return self._kernel.probe(address._replace(interface=self._interface)).addCallback(probed)
 
-    def _set_unheard(self, checks: int) -> None:
+    def _set_checks_without_neighbour(self, checks: int) -> None:
         """Set the number of consecutive checks without a neighbour's answer, and update `deaf`."""
-        if self._unheard and not checks:
+        if self._checks_without_neighbour and not checks:  # the link works again
             self.hasten(self._announcements)
-        self._unheard = checks
+        self._checks_without_neighbour = checks
         if self.deaf != (checks >= DEAF):
             self.deaf = not self.deaf
             self._report_deafness()
@@ -277,14 +287,14 @@ class PassiveLink:
         """End the contests whose other owner has been silent for long enough."""
         missed = [address for address in silent if address in self.contested]
         if missed and not self._answered:
-            self._unanswered_checks += 1
+            self._checks_without_owner += 1
         for address in missed:
             self.contested[address] += 1
         # If no host answers for any address, the first few checks count for all the others.
         ended = [
             address
             for address in missed
-            if max(self.contested[address], self._unanswered_checks) >= SILENT
+            if max(self.contested[address], self._checks_without_owner) >= SILENT
         ]
         for address in ended:
             del self.contested[address]
@@ -293,7 +303,7 @@ class PassiveLink:
         self._urgent = dict.fromkeys(still_contested) | self._urgent  # check them again first
         if ended:
             self._changed()
-            if self._unanswered_checks == SILENT:
+            if self._checks_without_owner == SILENT:  # one more miss now ends each other contest
                 self.hasten(self.contested)
             if not self.contested:
                 self.hasten(self._announcements)

@@ -6,7 +6,10 @@ which link. `flip.addresses.verifier` is the peer's side, and `flip.addresses.re
 In a *round*, the owner sends each chosen peer a `Question`, and waits up to `LIMIT` for the
 reports. A VIP is probed soon after its acquisition, and then by the *sweep*, which takes a few data
 points at each step until a *pass* has covered them all. A *path* is the way from one peer to the
-VIPs on one link; see `flip.addresses.probe_paths`.
+VIPs on one link; see `flip.addresses.probe_paths`. The *control* is one of the owner's own
+addresses on that link, whose reply shows that the link works.
+
+A `Point` is a pair of a system's name and one of its data points.
 """
 
 from __future__ import annotations
@@ -47,7 +50,7 @@ from flip.wire.messages import PEER_PROBES, ProbeReport, ProbeRequest
 STEPS = 6  # steps of the sweep from the start of one pass to the next, at least
 REMEMBERED = 100  # findings of each kind that survive a restart; the others are found again
 LIMIT = 0.5  # seconds for a round: the request, the peer's probes of 0.2 s, and its report
-Findings = dict[Point, dict[Address, float]]
+Findings = dict[Point, dict[Address, float]]  # the time of each finding
 T = TypeVar("T")
 
 
@@ -73,8 +76,8 @@ class Question(NamedTuple):
     @property
     def path(self) -> ProbePath:
         """The path that the probes take."""
-        point, address = self.vips[0]
-        return ProbePath(point[0], self.interface, address.version, self.peer)
+        (system, _), address = self.vips[0]
+        return ProbePath(system, self.interface, address.version, self.peer)
 
 
 class _QuestionKey(NamedTuple):
@@ -141,7 +144,7 @@ class Round:
 
     def path_outcomes(self) -> dict[ProbePath, tuple[Vip, RoundOutcome]]:
         """Return the best outcome over each path, with a VIP that was asked for."""
-        ranking = list(RoundOutcome)
+        ranking = list(RoundOutcome)  # the best first
         best: dict[ProbePath, tuple[Vip, RoundOutcome]] = {}
         for nonce, asked in self.questions.items():
             result = RoundOutcome.UNKNOWN
@@ -162,11 +165,14 @@ class Round:
 
     def _controlled(self, asked: Question, vip: Address, report: ProbeReport) -> bool:
         """Return whether this host has received and answered the request for the control."""
-        if asked.control is None or report.macs[-1] not in self._macs(self._kernel.links()):
+        if asked.control is None:
+            return False
+        control_responder = report.macs[-1]
+        if control_responder not in self._macs(self._kernel.links()):
             return False
         # A control of the other IP version does not show that the link carries such a request.
-        alike = (":" in asked.control) == (vip.version == 6)
-        ips = (asked.control,) if alike else (asked.control, vip.ip)
+        same_version = (":" in asked.control) == (vip.version == 6)
+        ips = (asked.control,) if same_version else (asked.control, vip.ip)
         return all((asked.interface, report.asker, pack(ip)) in self._arrived for ip in ips)
 
     def _macs(self, interfaces: Iterable[str]) -> set[bytes]:
@@ -187,6 +193,10 @@ class PeerProbesMemory(Memory, frozen=True):
 
 class PeerProbes:
     """Decides which VIPs are probed when, and keeps the findings.
+
+    One round runs at a time: `_ask` starts it, and `_end` records it and starts the next. Each
+    outcome is added to the VIP's `Evidence`, and a VIP is in `unanswered` while that is `dead`. It
+    then is not in `verified`. `_forget` drops the findings and the evidence of a data point.
 
     :param configured: see `Verifier`.
     :param serves: returns whether this node has quorum, and no other host has an address too.
@@ -221,11 +231,13 @@ class PeerProbes:
         self._verifier = Verifier(kernel, view, configured, protocol.send, self.paths)
         self._serves = serves
         self._protocol = protocol
-        self._evidence: dict[Point, dict[Address, Evidence]] = {}
+        self._evidence: dict[Point, dict[Address, Evidence]] = {}  # only since a VIP's last reply
         self._due: OrderedDict[Point, None] = OrderedDict()  # in the order in which to probe them
-        self._again: list[Vip] = []  # first in the next round
+        self._next_vips: list[
+            Vip
+        ] = []  # before `_due`: undecided ones, or the rest of a data point
         self._due_paths: dict[ProbePath, None] = {}  # in the next round, however long the queue
-        self._unswept: Iterator[Point] = iter(())
+        self._unswept: Iterator[Point] = iter(())  # the rest of the pass
         self._steps = 0  # since the pass began
         self._rotation: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
         self._round: Round | None = None
@@ -242,7 +254,7 @@ class PeerProbes:
     def prune(self) -> None:
         """Forget the findings about the systems that are no longer probed."""
         for point in {*self.verified, *self.unanswered, *self._evidence}:
-            if point[0] not in self._view.current.verifiers:
+            if not self._is_probed(point):
                 self._forget(point)
         for path in {*self.paths.known(), *self.paths.proven}:
             if path.peer not in self._view.current.verifiers.get(path.system, ()):
@@ -262,7 +274,7 @@ class PeerProbes:
     def memory(self) -> PeerProbesMemory:
         """Return the findings."""
         paths = tuple((path, self.paths.lost.get(path)) for path in self.paths.known()[:REMEMBERED])
-        return PeerProbesMemory(_listed(self.verified), _listed(self.unanswered), paths)
+        return PeerProbesMemory(_remembered(self.verified), _remembered(self.unanswered), paths)
 
     def resume(self, memory: PeerProbesMemory) -> None:
         """Keep the previous run's findings about the data points that this run claims."""
@@ -272,10 +284,10 @@ class PeerProbes:
         )
         for findings, remembered in current_and_remembered:
             for point, address, when in remembered:
-                if point[0] in self._view.current.verifiers and self._is_claimed(point):
+                if self._is_probed(point) and self._is_claimed(point):
                     findings.setdefault(point, {})[address] = when
         for point, addresses in self.unanswered.items():
-            self._evidence[point] = dict.fromkeys(addresses, Evidence(MISSES))
+            self._evidence[point] = dict.fromkeys(addresses, Evidence(misses=MISSES))
         for path, lost in memory.paths:
             claimed = lost is not None and self._is_claimed(lost)
             self.paths.restore(path, lost if claimed else None)
@@ -298,7 +310,7 @@ class PeerProbes:
                 self.paths.remove(path)
         self._due_paths.update(dict.fromkeys(self.paths.stale(self._clock.seconds())))
         if self._due or self._round is not None:
-            return
+            return  # the rounds have not caught up yet
         points = list(islice(self._unswept, AT_ONCE))
         if not points and self._steps >= STEPS:
             self._steps = 0
@@ -312,9 +324,16 @@ class PeerProbes:
         self._due.update(dict.fromkeys(points))
         self._ask()
 
+    def _is_probed(self, point: Point) -> bool:
+        """Return whether a data point's system has peer probes, and a peer to send them."""
+        system, _ = point
+        return system in self._view.current.verifiers
+
     def _phase(self, point: Point) -> Phase | None:
+        """Return the phase of this node's claim on a data point, or None if it has none."""
+        system, datum = point
         claims = self._roster[self._roster.me].claims or NO_CLAIMS
-        return claims.get(point[0], {}).get(point[1])
+        return claims.get(system, {}).get(datum)
 
     def _is_claimed(self, point: Point) -> bool:
         return self._phase(point) not in (None, Phase.RELEASING)
@@ -350,9 +369,8 @@ class PeerProbes:
             return  # it is being added again, or its claim is about to end
         link = self._kernel.links().get(held.assignment.interface)
         probed = (*self.verified.get(point, ()), *self._evidence.get(point, ()))
-        if not can_probe(link) or any(
-            address not in held.assignment.addresses for address in probed
-        ):
+        has_moved = any(address not in held.assignment.addresses for address in probed)
+        if has_moved or not can_probe(link):
             self._forget(point)
 
     def _should_answer(self, vip: Vip) -> bool:
@@ -362,11 +380,12 @@ class PeerProbes:
         if held is None or held.point != point or address in held.missing:
             return False
         link = self._kernel.links().get(held.assignment.interface)
+        system, _ = point
         return (
-            point[0] in self._view.current.verifiers
+            self._is_probed(point)
             and self._phase(point) is Phase.HELD
             and link is not None
-            and (link.up or is_unwatched(self._view.current.systems[point[0]], link.name))
+            and (link.up or is_unwatched(self._view.current.systems[system], link.name))
             and can_probe(link)
             and self._managed.is_valid(address, self._clock.seconds())
             and self._serves(address)
@@ -379,27 +398,28 @@ class PeerProbes:
         return record is not None and bool(record.features & PEER_PROBES)
 
     def _peer(self, system: str, interface: str) -> str | None:
+        """Return the peer whose turn it is to probe a system's VIPs on a link, or None."""
         able = list(filter(self._can_ask, self._view.current.verifiers.get(system, ())))
         return able[self._rotation[system, interface] % len(able)] if able else None
 
-    def _next(self) -> Iterator[Vip]:
+    def _take_vips(self) -> Iterator[Vip]:
         """Yield the addresses to probe, and take them off the queue."""
-        while self._again or self._due:
-            if self._again:
-                yield self._again.pop(0)
+        while self._next_vips or self._due:
+            if self._next_vips:
+                yield self._next_vips.pop(0)
                 continue
             point, _ = self._due.popitem(last=False)
             self._forget_if_moved(point)
             if (held := self._managed.by_point.get(point)) is not None:
-                self._again = [Vip(point, address) for address in held.assignment.addresses]
+                self._next_vips = [Vip(point, address) for address in held.assignment.addresses]
 
     def _questions(self) -> Iterator[Question]:
         """Take up to `AT_ONCE` VIPs off the queue, and yield the questions that cover them."""
         own_addresses = cache(self._verifier.own_addresses)
         peer_for = cache(self._peer)
         groups: dict[_QuestionKey, dict[Vip, None]] = {}
-        for vip in self._next():
-            system = vip.point[0]
+        for vip in self._take_vips():
+            system, _ = vip.point
             held = self._managed.by_point.get(vip.point)
             interface = "" if held is None else held.assignment.interface
             peer = peer_for(system, interface)
@@ -420,6 +440,7 @@ class PeerProbes:
         due = [path for path in self._due_paths if path not in covered and self._can_ask(path.peer)]
         self._due_paths.clear()
         for path in due:
+            # A VIP that has answered before is preferred, because its silence points to the path.
             vips = chain(filter(self._is_verified, self._vips_on(path)), self._vips_on(path))
             if (vip := next(filter(self._should_answer, vips), None)) is not None:
                 control = control_for(vip.address.ip, self._verifier.own_addresses(path.interface))
@@ -453,12 +474,23 @@ class PeerProbes:
                 place = system.data.index(datum)
                 vips = tuple(pack(vip.address.ip) for vip in asked.vips)
                 control = pack(asked.control) if asked.control else b""
-                request = ProbeRequest(0, 0, nonce, name, place, vips, control)
+                request = ProbeRequest(  # `send` fills in the incarnation and the digest
+                    incarnation=0,
+                    digest=0,
+                    nonce=nonce,
+                    system=name,
+                    place=place,
+                    vips=vips,
+                    control=control,
+                )
                 self._protocol.send(asked.peer, request)
 
     def _report(self, peer: str, report: ProbeReport) -> None:
         """Store a report, and end the round if all is well; otherwise its timer paces the next."""
-        if self._round is None or not self._round.report(peer, report) or self._due or self._again:
+        if self._round is None:
+            return
+        is_complete = self._round.report(peer, report)
+        if not is_complete or self._due or self._next_vips:
             return
         if all(result is RoundOutcome.ANSWERED for *_, result in self._round.outcomes()):
             self._end()
@@ -478,25 +510,27 @@ class PeerProbes:
                 continue
             if path in remembered:
                 self.paths.expect(path)
-            if self.paths.note(path, vip.point, result, now):
+            is_undecided = self.paths.note(path, vip.point, result, now)
+            if is_undecided:
                 self._due_paths[path] = None
         again = []
         rotated = set()
         for asked, vip, result in ended.outcomes():
             if not self._should_answer(vip):
                 continue
-            evidence = self._note(vip, result)
+            evidence = self._add_evidence(vip, result)
             # A lost path is tried once per step, which leaves the other VIPs their turn.
             if evidence.open and asked.path not in self.paths.lost:
                 again.append(vip)
             # Halfway to the alarm, a second peer takes over, in case the fault is the first one's.
-            if result is RoundOutcome.UNKNOWN or evidence == Evidence(MISSES // 2):
-                rotated.add((vip.point[0], asked.interface))
+            if result is RoundOutcome.UNKNOWN or evidence == Evidence(misses=MISSES // 2):
+                system, _ = vip.point
+                rotated.add((system, asked.interface))
         self._rotation.update(rotated)
-        self._again[:0] = again
+        self._next_vips = [*again, *self._next_vips]
         self._ask()
 
-    def _note(self, vip: Vip, result: RoundOutcome) -> Evidence:
+    def _add_evidence(self, vip: Vip, result: RoundOutcome) -> Evidence:
         """Add a round's outcome to the evidence about a VIP, and return the new evidence."""
         point, address = vip
         now = self._clock.seconds()
@@ -524,7 +558,7 @@ def _store(by_point: dict[Point, dict[Address, T]], vip: Vip, value: T | None) -
             del by_point[vip.point]
 
 
-def _listed(findings: Findings) -> tuple[tuple[Point, Address, float], ...]:
+def _remembered(findings: Findings) -> tuple[tuple[Point, Address, float], ...]:
     """Return the first findings: a restart ticket must fit into an environment variable."""
     entries = (
         (point, address, when)

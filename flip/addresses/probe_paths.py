@@ -32,12 +32,17 @@ class ProbePath(NamedTuple):
 
 @dataclass(slots=True)
 class _PathState:
+    """When a watched path last had a reply (-inf: not yet), and the rounds since."""
+
     replied: float = -math.inf
     evidence: Evidence = field(default_factory=Evidence)
 
 
 class ProbePaths:
     """The paths that have worked, and the evidence against each.
+
+    Only some of the proven paths are *watched*: normally one per link. Those have an entry in
+    `_states`, and only they can be stale or lost.
 
     :param can_ask: returns whether a peer is running and able to probe.
     :ivar lost: the paths that no longer work, each with a held data point that has shown it.
@@ -51,7 +56,7 @@ class ProbePaths:
         self._states: dict[ProbePath, _PathState] = {}
 
     def known(self) -> list[ProbePath]:
-        """Return all paths, the lost ones first."""
+        """Return the watched paths, the lost ones first."""
         return sorted(self._states, key=lambda path: path not in self.lost)
 
     def restore(self, path: ProbePath, lost: Point | None) -> None:
@@ -59,7 +64,7 @@ class ProbePaths:
         self.proven.add(path)
         self._states[path] = _PathState()
         if lost is not None:
-            self._states[path].evidence = Evidence(MISSES)
+            self._states[path].evidence = Evidence(misses=MISSES)
             self.lost[path] = lost
 
     def reached(self, path: ProbePath) -> None:
@@ -68,7 +73,7 @@ class ProbePaths:
         self.expect(path)
 
     def expect(self, path: ProbePath) -> None:
-        """Watch a path that is known to have worked, unless its link has one."""
+        """Watch a path that is known to have worked, unless a usable peer covers its link."""
         if not any(path.shares_link(other) and self._can_ask(other.peer) for other in self._states):
             self._states.setdefault(path, _PathState())
 
@@ -98,7 +103,7 @@ class ProbePaths:
         state.evidence = state.evidence.after(found)
         if state.evidence.dead:
             self.lost.setdefault(path, point)
-        elif state.evidence == Evidence():
+        elif state.evidence == Evidence():  # something has replied
             state.replied = now
             self.lost.pop(path, None)
         return state.evidence.open
@@ -106,6 +111,7 @@ class ProbePaths:
     def _supersede(self, path: ProbePath) -> None:
         """Keep one working path per link, so that the probes do not grow with the cluster."""
         for other in list(filter(path.shares_link, self._states)):
-            if not (self._states[other].evidence.misses and self._can_ask(other.peer)):
+            is_being_judged = self._states[other].evidence.misses and self._can_ask(other.peer)
+            if not is_being_judged:
                 self.remove(other)
         self._states.setdefault(path, _PathState())

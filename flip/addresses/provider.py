@@ -6,6 +6,8 @@ addresses fail over at once.
 Each call becomes a job, which waits for the next `_flush`. That computes the changes of all jobs
 and sends them, and `_applied` handles the results. flip removes only addresses that it has added,
 which it recognizes by its own records, by the kernel's mark (since Linux 5.18), or by their label.
+
+A *cohost* is another node on the same host.
 """
 
 from __future__ import annotations
@@ -99,7 +101,7 @@ class _Batch:
     def __init__(self, count: int, began: float) -> None:
         self.done: Deferred[Results] = Deferred()
         self.began = began
-        self._results: Results = [HookResult(0.0)] * count
+        self._results: Results = [HookResult(duration=0.0)] * count  # placeholders
         self._left = count
 
     def end(self, place: int, result: HookResult | HookFailed) -> None:
@@ -118,9 +120,9 @@ class _Job:
     assignment: Assignment
     batch: _Batch
     place: int  # index within its batch
-    ends: float | None = None  # when the requested lifetime ends
+    ends: float | None = None  # when the requested lifetime ends; None: never
     changes: Sequence[AddAddress | RemoveAddress] = ()
-    before: Sequence[Address] = ()  # addresses that were already present
+    before: Sequence[Address] = ()  # addresses that were already present, which a rollback leaves
 
     def fail(self, reason: str) -> None:
         self.batch.end(self.place, HookFailed(reason))
@@ -134,7 +136,8 @@ class AddressProvider:
     :param acquired: called with newly acquired data points.
     :param config_of: returns the config of a call, with the detected interface if it names none.
     :ivar ready: whether the kernel is available. Calls are queued until `open`.
-    :ivar cohosts: `flip.reconciler.cluster_view.Cohosts.configs`.
+    :ivar cohosts: returns the config with which each cohost acquires a data point, by node.
+        `flip.addresses.service` sets it.
     """
 
     def __init__(
@@ -159,7 +162,7 @@ class AddressProvider:
         self._managed = managed
         self._lifetimes = lifetimes
         self._announcer = announcer
-        self._ours = set(recorded)  # data points for which flip may have added addresses
+        self._touched_points = set(recorded)  # those for which flip may have added addresses
         self._added: set[Address] = set()  # by this run; there is no mark before Linux 5.18
         self._link_local: dict[Address, Point] = {}  # every one that this run has added
         self._journal_batch = batch
@@ -185,7 +188,7 @@ class AddressProvider:
         if call.event == "check":
             # Use a separate event-loop iteration, because thousands of checks may run in a row.
             return deferLater(self._clock, 0, self._check, call)
-        return self.run_all([call]).addCallback(_only)
+        return self.run_all([call]).addCallback(_only_result)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
         """Run several calls; fire with the result or error of each."""
@@ -199,10 +202,10 @@ class AddressProvider:
                 continue
             job = _Job(call, (call.system, call.datum), parsed, batch, place)
             if parsed.interface not in links and self._waits_for_interface(job):
-                batch.end(place, HookResult(0.0))
+                batch.end(place, HookResult(duration=0.0))
             else:
                 self._jobs.append(job)
-        if self.ready or self._refusal is not None:
+        if self.ready or self._refusal is not None:  # otherwise the jobs wait for `open`
             self._flush_soon()
         return batch.done
 
@@ -242,7 +245,7 @@ class AddressProvider:
                 raise HookFailed(f"address: {address} is missing")
             if not found.serving:
                 raise HookFailed(f"address: {address} has not passed duplicate address detection")
-        return HookResult(0.0)
+        return HookResult(duration=0.0)
 
     def _flush_soon(self) -> None:
         if self._jobs:
@@ -283,13 +286,13 @@ class AddressProvider:
         with self._journal_batch():
             for job in absent:
                 self._managed.forget(job.point)
-                job.batch.end(job.place, HookResult(0.0))
+                job.batch.end(job.place, HookResult(duration=0.0))
         self._fail_all([job for job in jobs if job not in absent], reason)
 
     def _is_gone(self, job: _Job) -> bool:
         """Return whether none of flip's addresses for a job remain on this host."""
         if not self._kernel.links():  # not even the loopback: the dump never succeeded
-            return job.point not in self._ours
+            return job.point not in self._touched_points
         present = self._kernel.addresses()
         here = [address for address in job.assignment.addresses if address in present]
         return not (
@@ -299,19 +302,26 @@ class AddressProvider:
     def _prepare(
         self, job: _Job, now: float, terms: Callable[[Point], Terms], present: Collection[Address]
     ) -> None:
-        """Compute the address changes for a job."""
+        """Compute the address changes for a job: additions for `alive`, and removals for `down`.
+
+        :raises HookFailed: its interface is not detected, or its lease ends too soon.
+        """
         job.assignment = self._assignment(job.call)  # its interface may have been detected since
         addresses = job.assignment.addresses
         if job.call.event == "alive":
             valid, by, anchor = terms(job.point)
             job.ends = None if valid is None else now + valid
-            if job.call.undo is not None:
+            if job.call.undo is not None:  # a failure is to be rolled back
                 job.before = [address for address in addresses if address in present]
             job.changes = job.assignment.additions(valid, by, anchor)
-            self._ours.add(job.point)
+            self._touched_points.add(job.point)
             for address in addresses:
                 if self._kernel.places(address.ip):  # rare: the IP is already on this host
-                    job.changes = [*self._labelled(job), *job.changes, *self._stale_copies(job)]
+                    job.changes = [
+                        *self._wrongly_labelled(job),
+                        *job.changes,
+                        *self._stale_copies(job),
+                    ]
                     break
             for address in addresses:
                 if is_link_local(address.ip):
@@ -331,11 +341,11 @@ class AddressProvider:
         """Return whether flip added an address and no other data point holds it (R4)."""
         if self._managed.owner(address) is not None:
             return False
-        if job.point in self._ours:
+        if job.point in self._touched_points:
             return True
         if address not in present:
             return False
-        ours = self._is_marked(job, address)
+        ours = self._is_recognized(job, address)
         if not ours:
             _log.warn(
                 "{system}: {address} is present, but this node does not hold it and flip did not"
@@ -345,29 +355,31 @@ class AddressProvider:
             )
         return ours
 
-    def _is_marked(self, job: _Job, address: Address) -> bool:
+    def _is_recognized(self, job: _Job, address: Address) -> bool:
         """Return whether a present address has flip's mark or label, or is known to be flip's."""
         assigned = self._kernel.addresses()[address]
         parsed = job.assignment
         label = parsed.label or default_label(address.interface)
-        if (
-            assigned.marked
-            or address in self._added
-            or (assigned.label and assigned.label == label)
-        ):
+        has_flips_label = assigned.label and assigned.label == label
+        if assigned.marked or address in self._added or has_flips_label:
             return True
         # The state database has no detected interface, so a previous run may have used any.
-        recorded = job.point in self._ours and address._replace(interface=NOWHERE) in parsed.probed
+        recorded = (
+            job.point in self._touched_points
+            and address._replace(interface=NOWHERE) in parsed.probed
+        )
+        # Where the kernel has marks, their absence shows that the address is not flip's.
         return recorded and address.interface != "lo" and not marks()
 
-    def _labelled(self, job: _Job) -> list[RemoveAddress]:
+    def _wrongly_labelled(self, job: _Job) -> list[RemoveAddress]:
         """Return removals for addresses with an unwanted label, which Linux cannot take off."""
         present = self._kernel.addresses()
         parsed = job.assignment
-        unlabelled = parsed.addresses if parsed.label is None else ()
+        if parsed.label is not None:
+            return []
         return [
             RemoveAddress(address)
-            for address in unlabelled
+            for address in parsed.addresses
             if address in present and present[address].label
         ]
 
@@ -386,7 +398,7 @@ class AddressProvider:
             for place in self._kernel.places(address.ip)
             if place not in job.assignment.addresses
             and self._managed.owner(place) is None
-            and self._is_marked(job, place)
+            and self._is_recognized(job, place)
             and (is_copy(place, interface, links) or self._link_local.get(place) == job.point)
         ]
         theirs = self._of_cohosts(job.call) if copies else ()
@@ -408,25 +420,25 @@ class AddressProvider:
         offset = 0
         acquired: list[ManagedPoint] = []
         done: list[_Job] = []
-        failures = any(errors)
-        if not failures:  # the common case, which needs no errors by job
+        has_errors = any(errors)
+        if not has_errors:  # the common case, which needs no errors by job
             self._note_added([change for job in jobs for change in job.changes], errors)
         with self._journal_batch():
             for job in jobs:
-                if failures:
+                if has_errors:
                     job_errors = errors[offset : offset + len(job.changes)]
                     offset += len(job.changes)
                     self._note_added(job.changes, job_errors)
-                    if self._has_failed(job, job_errors):
+                    if self._fail_on_errors(job, job_errors):
                         continue
                 if job.call.event == "down":
-                    self._ours.discard(job.point)
+                    self._touched_points.discard(job.point)
                 else:
                     acquired.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
                     self._managed.add(acquired[-1])
                 done.append(job)
             self._announcer.announce(acquired)  # first, because the outage lasts until then
-            results = {
+            results = {  # the jobs of a batch share one result
                 batch: HookResult(now - batch.began) for batch in {job.batch for job in done}
             }
             for job in done:
@@ -436,6 +448,7 @@ class AddressProvider:
     def _note_added(
         self, changes: Sequence[AddAddress | RemoveAddress], errors: Sequence[AddressError | None]
     ) -> None:
+        """Update `_added` with the changes that have succeeded."""
         for change, error in zip(changes, errors, strict=True):
             if error is not None:
                 continue
@@ -444,12 +457,12 @@ class AddressProvider:
             else:
                 self._added.discard(change.address)
 
-    def _has_failed(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
+    def _fail_on_errors(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
         """Fail and roll back a job if any of its errors matters; return whether it failed."""
         failed = {
             change.address: error
             for change, error in zip(job.changes, errors, strict=True)
-            if error is not None and _counts(job, change, error)
+            if error is not None and _fails_job(job, change, error)
         }
         if not failed:
             return False
@@ -478,7 +491,7 @@ class AddressProvider:
                 job.fail(reason)
 
 
-def _only(results: Results) -> HookResult:
+def _only_result(results: Results) -> HookResult:
     (result,) = results
     if isinstance(result, HookFailed):
         raise result
@@ -490,10 +503,10 @@ def _invalid_call_result(call: HookCall, error: HookFailed) -> HookResult | Hook
     if call.event != "down":
         return error
     _log.warn("{error}; flip never added this address, so there is nothing to remove", error=error)
-    return HookResult(0.0)
+    return HookResult(duration=0.0)
 
 
-def _counts(job: _Job, change: AddAddress | RemoveAddress, error: AddressError) -> bool:
+def _fails_job(job: _Job, change: AddAddress | RemoveAddress, error: AddressError) -> bool:
     """Return whether an error means that the job has failed.
 
     A missing interface has no address to remove, and a newly added address works even if a stale

@@ -48,7 +48,8 @@ class RenewalScheduler:
         self._maintainer = maintainer
         self._loops: dict[str, LoopingCall] = {}
         self._timers = Timers(clock)
-        self._deadlines: defaultdict[str, set[float]] = defaultdict(set)  # as of the last renewal
+        # By exclusive system, the times by which its addresses had to expire at the last renewal.
+        self._previous_ends: defaultdict[str, set[float]] = defaultdict(set)
         self._started = False
         self.switch(systems)
 
@@ -58,12 +59,14 @@ class RenewalScheduler:
             self._break_up(group)
         loops = self._loops
         self._loops = {}
-        for name in filter(self._lifetimes.interval, systems):
+        for name in systems:
+            if not self._lifetimes.interval(name):
+                continue  # its lifetimes are infinite
             title = f"renewing the addresses of {name}"
             renew = partial(self._renew, name, MIN_GAIN)
             existing = loops.pop(name, None)
             self._loops[name] = existing or repeating(self._clock, renew, title)
-        for loop in loops.values():
+        for loop in loops.values():  # those that no system has kept
             loop.stop()
         if self._started:
             self.start()
@@ -102,9 +105,8 @@ class RenewalScheduler:
             elif self._gains(group, first, now, min_gain):
                 self._maintainer.renew_group(group, first)
         ungrouped = [managed[point] for point in managed.ungrouped[system]]
-        if gaining := [
-            held.point for held in ungrouped if self._gains(held, held.point, now, min_gain)
-        ]:
+        gaining = [held.point for held in ungrouped if self._gains(held, held.point, now, min_gain)]
+        if gaining:
             self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
             self._schedule_exact(system, now)
@@ -128,9 +130,10 @@ class RenewalScheduler:
         if intact:
             managed.join(system, intact)
         elif len(groups) > 1 and all(is_intact(group.each[0], now) for group in groups):
-            managed.merge(system)
+            managed.merge(system)  # a group shares one term, so its first data point stands for all
 
     def _break_up(self, group: LifetimeGroup) -> None:
+        """Dissolve a group, so that its data points are renewed individually."""
         remainder = self._managed.remainder(group)
         if remainder is not None:
             for held in remainder.each:
@@ -162,9 +165,10 @@ class RenewalScheduler:
         is timed for when a whole number of seconds is left.
         """
         deadlines = self._lifetimes.ends(system)
-        unchanged = deadlines & self._deadlines[system]
-        self._deadlines[system] = deadlines
+        unchanged = deadlines & self._previous_ends[system]
+        self._previous_ends[system] = deadlines
         times = [self._lifetimes.exact(end, now) for end in unchanged]
         first = min((time for time in times if time is not None), default=None)
         if first is not None:
-            self._timers.ensure(first - now, self._renew, system, EARLY)
+            min_gain = EARLY  # this renewal is worth a much smaller gain than a periodic one
+            self._timers.ensure(first - now, self._renew, system, min_gain)

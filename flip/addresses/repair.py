@@ -48,9 +48,9 @@ class Repair:
         self._maintainer = maintainer
         self._observer = observer
         self._note = note
-        self._vanished: list[Address] = []
+        self._vanished: list[Address] = []  # since the last `_repair`
         self._removals: dict[Point, tuple[int, float]] = {}  # consecutive removals, restore time
-        self._noted: dict[Point, float] = {}
+        self._noted: dict[Point, float] = {}  # when each data point last had an event
         self._timers = Timers(clock)
 
     def stop(self) -> None:
@@ -98,7 +98,9 @@ class Repair:
         for held in self._on(link.name):
             macvlan = held.assignment.macvlan
             parent = self._kernel.links().get(held.assignment.interface)
-            if macvlan and parent and parent.up and not (link.up and link.mac == macvlan.mac):
+            if not (macvlan and parent and parent.up):
+                continue  # a macvlan is rightly down while its parent is
+            if not link.up or link.mac != macvlan.mac:
                 broken = True
                 for address in sorted(set(held.assignment.addresses) - held.missing):
                     self.vanished(address)
@@ -127,7 +129,7 @@ class Repair:
             link = self._kernel.links().get(held.assignment.interface)
             if self._maintainer.has_expired(held, now):
                 expired.append(held.point)
-            elif link is not None and link.up:
+            elif link is not None and link.up:  # otherwise `link_changed` restores it
                 pause = self._pause(held.point, now)
                 waits.setdefault(pause, []).append(held.point)
                 if now - self._noted.get(held.point, -EVENT_INTERVAL) >= EVENT_INTERVAL:
@@ -149,13 +151,15 @@ class Repair:
         removals, restored_at = self._removals.get(point, (0, -math.inf))
         uptime = now - restored_at
         removals = removals + 1 if uptime < BACKOFF_RESET else 1
-        pause = 0.0 if removals <= 1 else backoff(removals - 2, FIRST_PAUSE, LONGEST_PAUSE)
+        doublings = removals - 2  # the second removal in a row waits for `FIRST_PAUSE`
+        pause = 0.0 if doublings < 0 else backoff(doublings, FIRST_PAUSE, LONGEST_PAUSE)
         if uptime >= MIN_UPTIME:
             pause = min(pause, UPTIME_SHARE * uptime)
         self._removals[point] = removals, now + pause
         return pause
 
     def _report(self, addresses: Sequence[Address]) -> None:
+        # By why flip itself has replaced their macvlan; None if another process removed them.
         by_damage: dict[str | None, list[Address]] = {}
         for address in addresses:
             by_damage.setdefault(self._kernel.replacement(address.interface), []).append(address)

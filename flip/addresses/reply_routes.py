@@ -4,6 +4,9 @@ A VIP without a prefix length brings no route. It relies on those of the host, w
 until DHCP or a router advertisement has configured the interface. That affects placement only in a
 subnet where hosts are known to have addresses. Elsewhere, a script may add the route with the VIP,
 or replies may be meant to leave through a different interface.
+
+A missing route is thus an *obstacle*, which makes this node ineligible, or only a *flaw*, which
+raises an alarm. `flip.addresses.links` applies both.
 """
 
 from __future__ import annotations
@@ -99,7 +102,7 @@ class ReplyRoutes:
         :param excluded: whether an obstacle excludes the node already.
         """
         now = self._clock.seconds()
-        since = self._missing_since.pop(system.name, None)
+        since = self._missing_since.pop(system.name, None)  # put back if a need is still unmet
         for need in needs:
             link = self._kernel.links().get(need.interface)
             # Losing the carrier as well is no recovery, although `fall_after` may tolerate it.
@@ -117,7 +120,7 @@ class ReplyRoutes:
     def flaw(self, system: System, needs: Iterable[RouteNeed]) -> str | None:
         """Return a warning if this node has VIPs without an `obstacle`, but no way to reply."""
         now = self._clock.seconds()
-        since = self._flawed_since.pop(system.name, now)
+        since = self._flawed_since.pop(system.name, now)  # put back if the flaw persists
         for need in filter(self._holds, needs):
             if not is_unmet(self._kernel, need):
                 continue
@@ -127,9 +130,11 @@ class ReplyRoutes:
         return None
 
     def _expects_address(self, need: RouteNeed) -> bool:
+        """Return whether hosts normally have an address of their own in the VIPs' subnet."""
         return any(map(need.is_in, self._subnets))
 
     def _holds(self, need: RouteNeed) -> bool:
+        """Return whether any of the VIPs is on this host."""
         return not self._kernel.addresses().keys().isdisjoint(need.addresses)
 
     def _has_detour(self, need: RouteNeed) -> bool:
@@ -140,7 +145,7 @@ class ReplyRoutes:
             neighbour = str(type(vip)(int(vip) ^ low_bits))
             if not self._kernel.places(neighbour):
                 return self._kernel.outgoing(neighbour) is not None
-        return True
+        return True  # all of them are on this host, so nothing shows that a route is missing
 
 
 def _describe(need: RouteNeed) -> str:

@@ -16,6 +16,7 @@ from flip.kernel.interface import Address
 
 MISSES = 20  # rounds with the outcome `SILENT`, and no answer in between, that raise the alarm
 PATIENCE = 4  # consecutive rounds without an outcome, after which a VIP waits for its next turn
+_PATIENCE_PER_MISS = 2  # further such rounds for each miss so far
 UNHEARD = b"\0"  # in place of a MAC address: no reply, but the peer may have dropped one
 
 
@@ -61,6 +62,8 @@ def path_outcome(
 class Evidence(NamedTuple):
     """The rounds since the last answer for a VIP, or over a path.
 
+    A *turn* is a series of rounds that follow each other at once, for as long as this is `open`.
+
     :ivar misses: those with the outcome `SILENT`.
     :ivar unknown: those with the outcome `UNKNOWN` since the last miss, in the present turn.
     """
@@ -76,15 +79,17 @@ class Evidence(NamedTuple):
     @property
     def open(self) -> bool:
         """Whether the next round should follow at once; misses justify more patience."""
-        return self != Evidence() and not self.dead and self.unknown < PATIENCE + 2 * self.misses
+        is_undecided = self != Evidence() and not self.dead
+        return is_undecided and self.unknown < PATIENCE + _PATIENCE_PER_MISS * self.misses
 
     def after(self, found: RoundOutcome) -> Evidence:
         """Return the evidence after one more round."""
         if found is RoundOutcome.SILENT:
-            return Evidence(min(self.misses + 1, MISSES))
+            return Evidence(misses=min(self.misses + 1, MISSES))
         if found is RoundOutcome.UNKNOWN:
-            return Evidence(self.misses, self.unknown + 1 if self.open else 1)
-        return Evidence()
+            unknown = self.unknown + 1 if self.open else 1  # or else this round began a new turn
+            return Evidence(self.misses, unknown)
+        return Evidence()  # any reply clears the evidence
 
 
 def source_for(vips: Collection[str], own: Iterable[Address]) -> str | None:
@@ -105,7 +110,9 @@ def control_for(vip: str, own: Collection[Address]) -> str | None:
 
     :param own: the owner's own addresses on the link.
     """
-    ipv4 = [address for address in own if address.version == 4 and ":" not in vip]
+    if ":" in vip:
+        return _link_local(own)
+    ipv4 = [address for address in own if address.version == 4]
     ipv4.sort(key=lambda address: not _contains(address, vip))
     return ipv4[0].ip if ipv4 else _link_local(own)
 

@@ -63,15 +63,19 @@ class Routes:
         self._kernel = kernel
         self._note = note
         self._alarm = alarm
-        self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
+        # What the present and the previous run's configurations declare.
         self._configured: list[RouteOrRule] = []
         self._former = [declared for config in configs for declared in former(config)]
+        # What `_index` needs to turn those into entries, and its results.
         self._tables: dict[str, int] = {}  # the last number that each name had on this host
         self._macvlans: dict[Spot, str] = {}  # replaces the device, by device and gateway
-        self._owned: set[Entry] = set()  # the entries that this node may delete
+        self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
+        self._owned: set[Entry] = set()  # the entries that this node may delete; it only grows
+        # What the last pass has found.
         self._state = RoutingState()
         self._verified: set[Entry] = set()  # kernel entries that were in effect at the last check
         self._refused: dict[Entry, Entry] = {}  # kernel entries, each with its configured entry
+        # What schedules the next pass.
         self._changed: set[Spot | str] = set()  # addresses and interfaces, since the last check
         self._routing: Routing | None = None
         self._timers = Timers(clock)
@@ -79,6 +83,7 @@ class Routes:
         self._reconciling = False
         self._due = False  # a pass is needed at once
         self._recheck_at = math.inf  # when to check again, in seconds
+        # When a removed entry was last found, and when that was last reported as an event.
         self._repaired = self._noted = clock.seconds() - EVENT_INTERVAL
         self.switch(systems)
 
@@ -98,7 +103,7 @@ class Routes:
         for declared in (*self._configured, *self._former):
             if (entry := _entry(declared, self._tables, self._macvlans)) is not None:
                 self._owned.update(variants(entry))
-                if declared.addresses:
+                if declared.addresses:  # otherwise it is never wanted, and is only deleted
                     earlier = spots.get(entry)
                     spots[entry] = earlier | declared.addresses if earlier else declared.addresses
         # The first rule wins, but the last route, as with `ip rule add` and `ip route prepend`.
@@ -115,7 +120,7 @@ class Routes:
                 self._observing = True
                 self._kernel.observe(self)
             self._due = True
-            self._wait()
+            self._schedule_pass()
 
     def _has_entries(self) -> bool:
         return not self._timers.stopped and bool(self._owned or self._configured or self._former)
@@ -146,15 +151,16 @@ class Routes:
         if self._has_entries():
             self._changed.add(changed)
             self._due = True
-            self._wait()
+            self._schedule_pass()
 
     def _routing_changed(self) -> None:
+        """Schedule a check, because a change of the kernel's routes may affect flip's entries."""
         if self._verified or self._reconciling:
             soon = max(self._clock.seconds() + CHECK_DELAY, self._repaired + PAUSE)
             self._recheck_at = min(self._recheck_at, soon)
-            self._wait()
+            self._schedule_pass()
 
-    def _wait(self) -> None:
+    def _schedule_pass(self) -> None:
         """Set the timer for the next pass, if one is due."""
         if not self._reconciling:
             self._timers.by(self._clock.seconds() if self._due else self._recheck_at, self._begin)
@@ -182,7 +188,7 @@ class Routes:
         if failures or self._verified:
             again = self._clock.seconds() + (RETRY if failures else CHECK_INTERVAL)
             self._recheck_at = min(self._recheck_at, again)
-        self._wait()
+        self._schedule_pass()
 
     def _resolve_macvlans(self) -> None:
         """Move routes to a macvlan while its parent has no source address for them."""
@@ -224,9 +230,9 @@ class Routes:
         }
         await self._retry_refused(routing, wanted, failed)
         if not await self._converge(routing, wanted, routes, failed):
-            return []
-        self._explain_links(routes, failed)
-        _explain_rule_interfaces(wanted, links, failed)
+            return []  # stopped
+        self._fail_unusable_links(routes, failed)
+        _fail_missing_rule_interfaces(wanted, links, failed)
         released = set(wanted).difference(self._wanted()) if failed else ()  # during this pass
         return [
             f"the {entry}: {reason}" for entry, reason in failed.items() if entry not in released
@@ -253,7 +259,7 @@ class Routes:
             self._detect_removals(forms)
             usable = (form for form in forms if forms[form] not in failed)
             changes = plan_changes(installed, usable)
-            if not changes or not passes_left:
+            if not changes or not passes_left:  # the last read only verifies
                 break
             for change, result in zip(changes, await routing.change(changes), strict=True):
                 if isinstance(result, AddressError):
@@ -272,7 +278,7 @@ class Routes:
         due = set(wanted).difference(failed)
         refused = self._refused
         self._refused = {}
-        changes = [Reroute(form, True) for form, entry in refused.items() if entry in due]
+        changes = [Reroute(form, there=True) for form, entry in refused.items() if entry in due]
         for change, result in zip(changes, await routing.change(changes), strict=True):
             if isinstance(result, AddressError) and result.errno != EEXIST:
                 entry = self._refused[change.what] = refused[change.what]
@@ -292,7 +298,7 @@ class Routes:
         """Map each required kernel entry to the configured entry that it implements."""
         return {form: entry for entry in entries for form in installed_as(entry, self._state)}
 
-    def _explain_links(self, routes: Iterable[Route], failed: dict[Entry, str]) -> None:
+    def _fail_unusable_links(self, routes: Iterable[Route], failed: dict[Entry, str]) -> None:
         """Fail routes whose link is down; without a carrier they are installed but do not work."""
         for route in routes:
             link = self._kernel.links().get(route.dev or "")
@@ -311,17 +317,20 @@ class Routes:
         self._changed = set()
         missing = self._verified.difference(self._state.installed)
         self._verified = set()
-        sources = {spot[1] for spot in changed if isinstance(spot, tuple)}  # the changed IPs
-        removed = [
-            entry
-            for entry in dict.fromkeys(forms[form] for form in forms if form in missing)
-            if isinstance(entry, Rule)
-            or (
-                entry.dev not in changed
-                and entry.src not in sources
-                and sources.isdisjoint(ip for _, ip in self._spots.get(entry, ()))
+        changed_spots = (spot for spot in changed if isinstance(spot, tuple))
+        changed_ips = {ip for _, ip in changed_spots}
+
+        def is_side_effect(entry: Entry) -> bool:
+            """Return whether Linux may have deleted an entry along with an address or a link."""
+            if isinstance(entry, Rule):
+                return False
+            vips = (ip for _, ip in self._spots.get(entry, ()))
+            return (
+                entry.dev in changed or entry.src in changed_ips or not changed_ips.isdisjoint(vips)
             )
-        ]
+
+        gone = dict.fromkeys(forms[form] for form in forms if form in missing)
+        removed = [entry for entry in gone if not is_side_effect(entry)]
         if removed:
             self._report(removed)
 
@@ -336,7 +345,7 @@ class Routes:
             )
 
 
-def _explain_rule_interfaces(
+def _fail_missing_rule_interfaces(
     wanted: Iterable[Entry], links: Mapping[str, Link], failed: dict[Entry, str]
 ) -> None:
     """Fail rules that name a missing interface; Linux accepts them, and waits for it to appear."""
@@ -365,7 +374,7 @@ def _hop(declared: RouteOrRule) -> Spot:
 def _entry(
     declared: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[Spot, str]
 ) -> Entry | None:
-    """Return the kernel's form of a configured entry, or None if its table name is unknown."""
+    """Return the entry for a declared route or rule, or None if its table name is unknown."""
     words = dict(declared.words)
     words["table"] = tables.get(words["table"], words["table"])
     if isinstance(words["table"], str):

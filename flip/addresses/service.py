@@ -2,6 +2,10 @@
 
 `AddressService` builds the other parts of this package, starts and stops them, and passes on each
 new configuration. `flip.addresses.on_demand` creates it once the reconciler exists.
+
+It then calls `resume` and `start`. The kernel may become available much later; until then the
+provider is not `ready`. For each new configuration, it calls `switch` before the reconciler applies
+it, and `switched` afterwards.
 """
 
 from __future__ import annotations
@@ -110,18 +114,20 @@ class AddressService:
         self._left_muted: MutedVips | None = None
         self._wanted = wanted = _WantedPoints(reconciler, host.detector)
 
+        # Announcements, which all pass the gate.
         has_quorum = reconciler.readiness.check_quorum
         self.gate = gate = AnnouncementGate(clock, kernel, rng, has_quorum, view)
         self._announcer = announcer = Announcer(
             clock,
             gate,
             systems,
-            lambda address: managed.is_valid(address, clock.seconds()),
-            self._disputed,
+            holds=lambda address: managed.is_valid(address, clock.seconds()),
+            disputed=self._disputed,
         )
         self._reminders = Reminders(clock, announcer, managed)
         self._virtual_macs = VirtualMacRefresh(clock, gate, managed, self._disputed)
 
+        # What keeps the addresses and their routes in place.
         self._order = OrderRepair(clock, kernel, managed, host.maintainer)
         self._repair = Repair(
             clock, kernel, managed, host.maintainer, observer=self, note=events.warn
@@ -129,6 +135,7 @@ class AddressService:
         route_failed = partial(self._set_alarm, AlarmCode.ROUTE_FAILED)
         self._routes = Routes(clock, kernel, systems, configs, note=events.warn, alarm=route_failed)
 
+        # Checks of this host.
         unmanaged = partial(self._set_alarm, AlarmCode.ADDRESS_UNMANAGED)
         self._unmanaged = UnmanagedAddressCheck(clock, kernel, managed, unmanaged, view=view)
         self._shared_lease = SharedLeaseCheck(clock, kernel, host.lifetimes, alarm)
@@ -145,6 +152,7 @@ class AddressService:
             subnets=subnets,
         )
 
+        # Other hosts that have, or probe, the same VIPs.
         self._lease_wait = LeaseWait(config, clock, roster, systems, wanted.mark_all)
         held = _HeldPoints(managed, announcer)
         self._conflicts = ConflictDetector(
@@ -211,7 +219,7 @@ class AddressService:
             self._unmanaged,
         ):
             kernel.observe(observer)
-        self._open()
+        self._connect_kernel()  # last, because the kernel may answer at once
 
     def switch(self, config: Config, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; held addresses stay until the reconciler releases them.
@@ -224,9 +232,10 @@ class AddressService:
         self._announcer.switch(systems)
         self._view.set(config, systems)
         self._host.switch(systems)
-        self._switch_interfaces()
+        self._switch_interfaces()  # needs the interfaces that the host has just detected
         self._lease_wait.switch(config, systems)
         self._conflicts.switch(systems)
+        # These read the view that was set above.
         self._yielding.switch()
         self._watch_vips()
         self._probes.prune()
@@ -234,7 +243,7 @@ class AddressService:
     def switched(self) -> None:
         """Finish a configuration change, after the reconciler has added or re-created systems."""
         if self.provider.ready:
-            self._begin()
+            self._enable_systems()
             self._reminders.start(self._host.systems)
 
     @property
@@ -284,7 +293,7 @@ class AddressService:
         self._duplicates.stop()
         self._probes.stop()
         self._reminders.stop()
-        self._kernel.stop()
+        self._kernel.stop()  # last, because the routes use it while they stop
 
     def defects(self) -> Defects:
         """Return the data points that are missing, contested, unanswered or unmanaged."""
@@ -305,7 +314,8 @@ class AddressService:
 
     def blocked(self) -> list[Point]:
         """Return the data points that must not be acquired while another host answers for them."""
-        return [point for point in self._conflicts.answered if self._conflicts.concerns(point[0])]
+        conflicts = self._conflicts
+        return [(name, datum) for name, datum in conflicts.answered if conflicts.concerns(name)]
 
     def without_route(self, systems: Mapping[str, System]) -> set[str]:
         """Return the systems of a future configuration for whose VIPs no route would exist."""
@@ -320,12 +330,13 @@ class AddressService:
         if held is None and conflict is None:
             return None
         ends = None if held is None else held.term.ends
+        _, responder = conflict or (None, None)
         verified = self._probes.verified.get(point, {})
         return {
             "interface": None if held is None else held.assignment.addresses[0].interface,
             "left": None if ends is None else round(ends - now, 1),
             "missing": [] if held is None else sorted(address.ip for address in held.missing),
-            "conflict": None if conflict is None else conflict[1],
+            "conflict": responder,
             "verified": {address.ip: round(now - when, 1) for address, when in verified.items()},
             "unanswered": sorted(address.ip for address in self._probes.unanswered.get(point, ())),
         }
@@ -357,8 +368,9 @@ class AddressService:
 
     def vanished(self, point: Point) -> None:
         """Count the loss of an address against this node's eligibility."""
-        if point[0] in self._host.systems:
-            self._reconciler.systems[point[0]].quarantine.lost(point[1])
+        system, datum = point
+        if system in self._host.systems:
+            self._reconciler.systems[system].quarantine.lost(datum)
 
     def detected(self, moved: Sequence[Point]) -> None:
         """Follow the detected interfaces, and acquire the moved data points again there."""
@@ -373,45 +385,48 @@ class AddressService:
         if moved:
             self.lost(moved)
 
-    def _open(self) -> None:
-        opened = self._kernel.start().addCallbacks(lambda _: self._opened(), self._refused)
+    def _connect_kernel(self) -> None:
+        opened = self._kernel.start().addCallbacks(
+            lambda _: self._kernel_connected(), self._kernel_refused
+        )
         opened.addErrback(
             lambda failure: _log.failure("addresses: unexpected error during startup", failure)
         )
 
-    def _opened(self) -> None:
+    def _kernel_connected(self) -> None:
         if self._timers.stopped:
             return
         self._conflicts.ready = True
-        self._begin()
+        self._enable_systems()
         if self._left_muted is not None:
             self.gate.resume(self._left_muted)
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._host.renewals.start()
         self._reminders.start(self._host.systems)
-        self.provider.open()
+        self.provider.open()  # lets the queued calls through
 
-    def _refused(self, failure: Failure) -> None:
+    def _kernel_refused(self, failure: Failure) -> None:
         if self._timers.stopped:
             return
         reason = failure.getErrorMessage()
         if self._host.systems:
             self._reconciler.eligibility.add(ExclusionCause.KERNEL, tuple(self._host.systems))
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, f"this node cannot manage VIPs: {reason}")
-        self.provider.open(f"address: {reason}")
-        self._timers.start(RETRY, self._open)
+        self.provider.open(refusal=f"address: {reason}")
+        self._timers.start(RETRY, self._connect_kernel)
 
-    def _begin(self) -> None:
+    def _enable_systems(self) -> None:
         """Enable the systems and run the initial checks, once the kernel is available."""
         dry_run = AddressDryRun(self._kernel, self._wanted.configured)
         for name in self._host.systems:
             self._reconciler.eligibility.remove(ExclusionCause.KERNEL, name)
             self._reconciler.systems[name].quarantine.set_dry_run(partial(dry_run.run, name))
-        self._host.detector.evaluate()
+        self._host.detector.evaluate()  # calls `detected`, which evaluates the links and routes
         self.gate.evaluate()
         self._shared_lease.watch(self._host.systems)
 
     def _watch_vips(self) -> None:
+        """Listen for neighbours that announce or ask for the configured VIPs."""
         view = self._view.current
         self._kernel.overhear(view.vips, self._duplicates.heard)
         _ = view.cluster_vips  # built now, because peers ask for probes right after a failover
@@ -441,7 +456,8 @@ class AddressService:
         return any(phase in SERVING for phase in claims.values())
 
     def _has_one_owner(self, point: Point) -> bool:
-        return point[0] in self._view.current.single_owner
+        system, _ = point
+        return system in self._view.current.single_owner
 
 
 class _WantedPoints(NamedTuple):

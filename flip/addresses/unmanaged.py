@@ -12,7 +12,7 @@ from typing import NamedTuple
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.managed import ManagedAddresses, default_label, placed
-from flip.addresses.view import ConfiguredVip, ViewHolder, data_of
+from flip.addresses.view import ConfiguredVip, ViewHolder, data_of, has_virtual_mac
 from flip.advice import command
 from flip.config import System
 from flip.errors import HookFailed
@@ -34,12 +34,13 @@ def is_unmanaged(address: Address, assigned: Assigned, interface: str, label: st
 
     :param interface: the interface on which flip would add the address, with this `label`.
     """
-    if assigned.marked or (assigned.label is not None and assigned.label == label):
+    has_flips_label = assigned.label is not None and assigned.label == label
+    if assigned.marked or has_flips_label:
         return False
     if address.interface == CUTOVER_INTERFACE or is_macvlan(address.interface):
         return False  # flip deletes these interfaces with all their addresses
     if (address.interface, assigned.label) == ("lo", CUTOVER_LABEL):
-        return False
+        return False  # a temporary copy from `flip cutover`
     if address.interface == interface:
         return True
     if address.version == 6:
@@ -116,7 +117,7 @@ class UnmanagedAddressCheck:
         self._kernel = kernel
         self._managed = managed
         self._alarm = alarm
-        self._suspected: set[Address] = set()
+        self._suspected: set[Address] = set()  # VIPs that have appeared without flip's mark
         self._timers = Timers(clock)
         self._view = view
 
@@ -149,6 +150,7 @@ class UnmanagedAddressCheck:
         """Ignore the link change; only addresses matter here."""
 
     def _check(self) -> None:
+        """Raise or clear the alarm for the suspected addresses that turn out to be unmanaged."""
         present = self._kernel.addresses()
         listings = self._view.detected.listings
         self._suspected = {
@@ -158,11 +160,12 @@ class UnmanagedAddressCheck:
         for address in sorted(self._suspected):
             if self._managed.owner(address) is not None:
                 continue
-            vip = _answers_for(address, listings[address.ip], self._kernel.links())
-            if vip is None or not _is_unmanaged(address, present[address], place_of(vip)):
+            vip = _vip_answered_by(address, listings[address.ip], self._kernel.links())
+            if vip is None or not _is_unmanaged_at(address, present[address], place_of(vip)):
                 continue
-            system, datum, _ = vip
-            if not (is_identical(address, vip) and self.served_by_cohost(system.name, datum)):
+            system, datum, _member = vip
+            is_cohosts = is_identical(address, vip) and self.served_by_cohost(system.name, datum)
+            if not is_cohosts:
                 unmanaged[address] = vip
         self.points = frozenset((system.name, datum) for system, datum, _ in unmanaged.values())
         identical = {address for address, vip in unmanaged.items() if is_identical(address, vip)}
@@ -172,7 +175,10 @@ class UnmanagedAddressCheck:
 def listed_as(
     address: Address, among: Iterable[ConfiguredVip], links: Mapping[str, Link]
 ) -> ConfiguredVip | None:
-    """Return the VIP in `among` to which a present address with the same IP belongs, or None."""
+    """Return the VIP in `among` to which a present address with the same IP belongs, or None.
+
+    A VIP whose interface is unknown matches on any link.
+    """
     for named in among:
         place = place_of(named)
         if place is None or is_copy(address, place.address.interface, links):
@@ -180,7 +186,7 @@ def listed_as(
     return None
 
 
-def _answers_for(
+def _vip_answered_by(
     address: Address, among: Sequence[ConfiguredVip], links: Mapping[str, Link]
 ) -> ConfiguredVip | None:
     """Like `listed_as`, but Linux may answer for an IPv4 address on any link."""
@@ -204,20 +210,20 @@ def place_of(named: ConfiguredVip) -> AddressLocation | None:
 
 def is_identical(address: Address, named: ConfiguredVip) -> bool:
     """Return whether flip would add a configured address exactly like this, and so adopt it."""
-    system, datum, _ = named
     place = place_of(named)
-    on_macvlan = system.points[datum].config.get("virtual_mac")
+    on_macvlan = has_virtual_mac(named)
     return place is not None and place.address == address and not on_macvlan
 
 
 def _has_label(address: Address, named: ConfiguredVip) -> bool:
     """Return whether flip would give an address a label."""
-    system, datum, _ = named
+    system, datum, _member = named
     label = system.points[datum].config.get("label", default_label(address.interface))
     return address.version == 4 and bool(label)
 
 
-def _is_unmanaged(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
+def _is_unmanaged_at(address: Address, assigned: Assigned, place: AddressLocation | None) -> bool:
+    """Apply `is_unmanaged`; if it is unknown where flip would add the VIP, report nothing."""
     return place is not None and is_unmanaged(
         address, assigned, place.address.interface, place.label
     )
@@ -238,11 +244,11 @@ def unmanaged_here(system: System) -> list[Address]:
         here = table.places(ip)
         place = place_of(vip) if here else None
         for address in here:
-            if _answers_for(address, [vip], table.links) is None:
+            if _vip_answered_by(address, [vip], table.links) is None:
                 continue
             assigned = table.addresses[address]
-            unmarked = system.provider is None or not (marks() or _has_label(address, vip))
-            presumed_ours = unmarked and place is not None and address == place.address
-            if not presumed_ours and _is_unmanaged(address, assigned, place):
+            recognizable = system.provider is not None and (marks() or _has_label(address, vip))
+            presumed_ours = not recognizable and place is not None and address == place.address
+            if not presumed_ours and _is_unmanaged_at(address, assigned, place):
                 unmanaged.append(address)
     return unmanaged

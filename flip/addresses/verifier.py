@@ -43,7 +43,7 @@ class Verifier:
         self._view = view
         self._configured = configured
         self._send = send
-        self._paths = paths or ProbePaths(lambda peer: False)
+        self._paths = paths or ProbePaths(can_ask=lambda peer: False)
 
     def requested(self, owner: str, request: ProbeRequest) -> None:
         """Probe, and send the report; send nothing if this node cannot probe."""
@@ -76,19 +76,28 @@ class Verifier:
             for ip, source in sources
         )
         results = await DeferredList(list(asked), consumeErrors=True)
-        if all(sent for sent, _ in results):  # the conflict probes log why nothing can be sent
-            macs = tuple(
-                bytes.fromhex(mac.replace(":", "")) if mac else self._no_reply(ip, link)
-                for (ip, _), (_, mac) in zip(sources, results, strict=True)
-            )
-            path = ProbePath(request.system, interface, ip_address(request.vips[0]).version, owner)
-            worked = path in self._paths.proven
-            self._send(owner, ProbeReport(0, 0, request.nonce, link.mac, macs, has_worked=worked))
-            if any(mac for _, mac in results[: len(request.vips)]):
-                self._paths.reached(path)
+        if not all(sent for sent, _ in results):
+            return  # the conflict probes log why nothing can be sent
+        responders = [mac for _, mac in results]
+        macs = tuple(
+            bytes.fromhex(mac.replace(":", "")) if mac else self._no_reply(ip, link)
+            for (ip, _source), mac in zip(sources, responders, strict=True)
+        )
+        path = ProbePath(request.system, interface, ip_address(request.vips[0]).version, owner)
+        report = ProbeReport(  # `send` fills in the incarnation and the digest
+            incarnation=0,
+            digest=0,
+            nonce=request.nonce,
+            asker=link.mac,
+            macs=macs,
+            has_worked=path in self._paths.proven,
+        )
+        self._send(owner, report)
+        if any(responders[: len(request.vips)]):
+            self._paths.reached(path)
 
     def _no_reply(self, ip: str, link: Link) -> bytes:
-        """Return what to report for an IP that has not replied.
+        """Return what to report for an IP that has not replied: `UNHEARD` or, if certain, b"".
 
         A neighbour advertisement comes from the VIP and, unlike ARP, passes this host's firewall.
         A reverse path filter, which firewalld has by default, drops it if there is no route back.

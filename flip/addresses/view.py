@@ -19,8 +19,9 @@ class AddressView:
     """One configuration; immutable. The indexes that packets need are built at once.
 
     :param systems: this node's systems whose VIPs flip manages, by name.
-    :ivar vips: the IPs of those that have a single owner.
-    :ivar link_local: the `listings` of the link-local ones.
+    :ivar single_owner: the names of those systems that are not replicated.
+    :ivar vips: the IPs of the systems in `single_owner`.
+    :ivar link_local: the `listings` of the link-local IPs among `vips`.
     """
 
     def __init__(self, config: Config, systems: Mapping[str, System]) -> None:
@@ -61,6 +62,7 @@ class AddressView:
 class ViewHolder:
     """Shares the active `AddressView` between a service and its parts, which read it at each use.
 
+    :ivar current: the view of the active configuration.
     :ivar detected: like `current`, but as if the configuration named the detected interfaces.
     """
 
@@ -87,8 +89,17 @@ def is_probed(system: System) -> bool:
     return bool(system.addressing and system.addressing.peer_probes) and has_single_owner(system)
 
 
+def has_virtual_mac(vip: ConfiguredVip) -> bool:
+    """Return whether flip adds a VIP to a macvlan instead of the configured interface."""
+    system, datum, _member = vip
+    return bool(system.points[datum].config.get("virtual_mac"))
+
+
 def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
-    """Yield the IPs of a single-owner system, with minimal parsing: there may be a million."""
+    """Yield each IP of a system, with where it is configured; nothing for a replicated system.
+
+    Parsing is minimal, because there may be a million.
+    """
     if not has_single_owner(system):
         return
     for datum in system.data:
@@ -98,7 +109,7 @@ def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
             ip = member.partition("/")[0]
             with suppress(ValueError, OSError):  # only the provider's data must be addresses
                 if system.provider is None and ":" not in ip:
-                    inet_pton(AF_INET, ip)
+                    inet_pton(AF_INET, ip)  # raises, and so skips it, if it is no address
                 canonical = str(ip_address(ip)) if ":" in ip else ip
                 yield canonical, (system, datum, member)
 
@@ -106,10 +117,13 @@ def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
 def listings(
     systems: Iterable[System], wanted: Callable[[str], object] = bool
 ) -> dict[str, list[ConfiguredVip]]:
-    """Return where each `wanted` IP is configured; a link-local one may be on several links."""
+    """Return where each `wanted` IP is configured; a link-local one may be on several links.
+
+    :param wanted: selects IPs; the default selects all.
+    """
     by_ip: dict[str, list[ConfiguredVip]] = {}
     for system in systems:
-        for ip, named in data_of(system):
+        for ip, vip in data_of(system):
             if wanted(ip):
-                by_ip.setdefault(ip, []).append(named)
+                by_ip.setdefault(ip, []).append(vip)
     return by_ip

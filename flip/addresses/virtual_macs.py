@@ -38,6 +38,7 @@ def macvlan_to(gateway: str, parent: str, kernel: Kernel) -> str | None:
     if not macvlans:
         return None
     present = [address for address in kernel.addresses() if address.version == hop.version]
+    # The interfaces with an address in the gateway's subnet; failing that, with any address.
     source_interfaces = {
         address.interface
         for address in present
@@ -48,7 +49,9 @@ def macvlan_to(gateway: str, parent: str, kernel: Kernel) -> str | None:
         source_interfaces = {
             address.interface for address in present if not address.ip.startswith("fe80:")
         }
-    return None if parent in source_interfaces else min(source_interfaces & macvlans, default=None)
+    if parent in source_interfaces:
+        return None
+    return min(source_interfaces & macvlans, default=None)  # any will do, but always the same
 
 
 class VirtualMacRefresh:
@@ -74,7 +77,7 @@ class VirtualMacRefresh:
         self._disputed = disputed
         self._points: dict[Point, None] = {}
         self._timers = Timers(clock)
-        self._reported = -LOG_INTERVAL
+        self._reported = -LOG_INTERVAL  # when a failure was last logged
 
     def acquired(self, points: Iterable[Point]) -> None:
         """Refresh the virtual MACs of these data points for as long as they are held."""
@@ -98,7 +101,7 @@ class VirtualMacRefresh:
         self._points = dict.fromkeys(filter(self._has_macvlan, self._points))
         self._schedule()
         assignments = (self._managed[point].assignment for point in self._points)
-        address_by_macvlan = {
+        address_by_macvlan = {  # one frame for each macvlan, however many data points share it
             assignment.macvlan: assignment.addresses[0] for assignment in assignments
         }
         for macvlan, address in address_by_macvlan.items():

@@ -48,7 +48,8 @@ class YieldingMemory(Memory, frozen=True):
 class _Silence:
     """The challenges for a yielded data point since its last proof.
 
-    :ivar midway: when half of `MISSES` were unanswered.
+    :ivar midway: when half of `MISSES` were unanswered, or None before that. The witness must
+        answer after this time.
     """
 
     misses: int = 0
@@ -65,6 +66,9 @@ class _Attempts:
 
 class Yielding:
     """Decides when to challenge the peer, and maintains `ClusterView.yielded`.
+
+    A data point is in that set exactly while it is in `_watched`. `_attempts` has the conflicts
+    that are challenged but not yielded. Each *round* sends the challenges that are due for both.
 
     :param ask_witness: see `flip.membership.service.Membership.ask_witness`.
     """
@@ -150,6 +154,7 @@ class Yielding:
 
     @property
     def _pause(self) -> float:
+        """The seconds between two rounds, without jitter."""
         return max(SHORTEST_PAUSE, self._view.current.config.ping_timeout / MISSES)
 
     def _peer_changed(self) -> None:
@@ -178,18 +183,21 @@ class Yielding:
             for point in answered
             if point not in self._yielded
             and self._is_configured(point)
-            and self._assignment(point).macvlan is None
+            and self._assignment(point).macvlan is None  # VIPs of a virtual MAC cannot move alone
         }
         now = self._clock.seconds()
         due = [point for point, attempts in self._attempts.items() if attempts.due <= now]
         due.sort(key=lambda point: self._attempts[point].due)
-        for point in due[: math.ceil(RATE * self._pause)]:
+        per_round = math.ceil(RATE * self._pause)
+        for point in due[:per_round]:
             attempts = self._attempts[point]
             attempts.count += 1
+            # Once in every round at first; after `MISSES`, the responder is hardly the peer.
             attempts.due = now if attempts.count < MISSES else now + HELD_INTERVAL
             self._proofs.challenge(point, self._assignment(point))
 
     def _proven(self, point: Point) -> None:
+        """Handle the peer's proof: restart the count of misses, or begin to yield."""
         if point in self._yielded:
             self._watch(point)
         elif self._peer_is_down:
@@ -201,7 +209,8 @@ class Yielding:
         """Yield a data point, and put it last in the order of challenges."""
         for watched in self._watched.values():
             watched.pop(point, None)
-        link = (point[0], self._assignment(point).interface)
+        system, _ = point
+        link = (system, self._assignment(point).interface)
         self._watched.setdefault(link, {})[point] = _Silence()
         self._yielded.add(point)
         self._schedule()
@@ -255,10 +264,12 @@ class Yielding:
             return
         for (system, _), watched in self._watched.items():
             for point in list(watched):
-                if self._cluster_view.contenders(system) or not self._cluster_view.claims(*point):
+                is_reachable = bool(self._cluster_view.contenders(system))
+                if is_reachable or not self._cluster_view.claims(*point):
                     self._end(watched, point)
 
     def _end(self, watched: dict[Point, _Silence], point: Point) -> None:
+        """Stop yielding a data point, so that the reconciler may acquire it."""
         del watched[point]
         self._yielded.discard(point)
         self._wanted.mark(*point)
