@@ -40,7 +40,7 @@ class Authorities(Generic[T]):
         self._reactor = reactor
         self._read = read
         self._source = source
-        self._last: T | None = None
+        self._last: T | None = None  # None before the first read, and while the file is unusable
         self._is_stale = False  # the last read has hung, or the disk has failed
         self._waiting: list[Deferred[T]] = []
 
@@ -52,7 +52,7 @@ class Authorities(Generic[T]):
         self._start_read()
         if self._last is not None and self._is_stale:
             return succeed(self._last)
-        waiter: Deferred[T] = Deferred(self._waiting.remove)
+        waiter: Deferred[T] = Deferred(canceller=self._waiting.remove)
         self._waiting.append(waiter)
         limit = PATIENCE + timeout if self._last is None else PATIENCE
         return within(self._reactor, limit, waiter).addErrback(self._fall_back)
@@ -79,12 +79,12 @@ class Authorities(Generic[T]):
         if not isinstance(result, Failure):
             self._last = result
             self._is_stale = False
-        elif not result.check(NoAnswer):
+        elif not result.check(NoAnswer):  # the disk works, but the file is unusable
             self._last = None
         self._deliver(result)
 
     def _deliver(self, result: T | Failure) -> None:
-        waiters = self._waiting.copy()
+        waiters = self._waiting.copy()  # the list itself stays, because the cancellers refer to it
         self._waiting.clear()
         for waiter in waiters:
             waiter.callback(result)

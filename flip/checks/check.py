@@ -49,6 +49,7 @@ from flip.wire.eligibility import ExclusionCause
 STUCK_AFTER = 3.0  # seconds past its timeout after which a running check is considered stuck
 UNPROVEN = "it has not passed for long enough since this node started (rise_on_start)"
 
+_NO_PENALTY = 0  # withdraws an earlier one
 _log = Logger()
 
 
@@ -162,7 +163,7 @@ class HealthCheck:
 
     @property
     def demotion(self) -> int | None:
-        """The penalty for failing as the check now does; see `Check.demotion`."""
+        """The penalty for failing as the check now does; None if that excludes the node."""
         return self.check.demotion(timed_out=self.condition.timed_out)
 
     def start(self) -> None:
@@ -200,12 +201,13 @@ class HealthCheck:
         """Start checking where the previous run has stopped."""
         has_standby = self.check.standby is not None
         if memory.role != self.check.role or memory.has_standby != has_standby:
-            self.start_assuming()
+            self.start_assuming()  # the old results had a different meaning
             return
         self.condition = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
         if self.check.kind != "link":  # it may have been one in the previous run
             self.condition = self.condition._replace(differs_since=None)
         self._update_eligibility()
+        # If no probe was scheduled, `left` is not positive, and one starts at once.
         left = (memory.due or 0.0) - self._clock.seconds()
         self._set_timer(min(left, self.check.interval), self._start_probe)
 
@@ -226,7 +228,7 @@ class HealthCheck:
         if role_unknown or not check.role:
             self.condition = self.condition._replace(silent=False)
         if check.name != before.name:  # first, or peers would see the penalty twice
-            self._eligibility.penalize(self._system, before.name, 0)
+            self._eligibility.penalize(self._system, before.name, _NO_PENALTY)
         self._update_eligibility()
         schedule_changed = (check.kind == "link") != (before.kind == "link")
         if schedule_changed or role_unknown:
@@ -238,7 +240,7 @@ class HealthCheck:
     def retire(self) -> None:
         """Stop checking, and withdraw the effect on this node's eligibility."""
         self.stop()
-        self._eligibility.penalize(self._system, self.check.name, 0)
+        self._eligibility.penalize(self._system, self.check.name, _NO_PENALTY)
         self._withdraw(self._exclusion)
 
     def link_changed(self, problem: str | None, *, missing: bool = False) -> None:
@@ -256,18 +258,19 @@ class HealthCheck:
             reason=problem or "",
             differs_since=None,
         )
-        if before.fit is passes:
+        if before.fit is passes:  # the link agrees with the check's state
             if before.presumed:  # the presumed failure is now a real one
-                self._become(False)
+                self._become(fit=False)
             elif before.differs_since is not None:  # a flap has ended before it counted
                 self._update_eligibility()
             return
+        # The link contradicts the state, which follows once that has lasted for long enough.
         since = now if before.differs_since is None else before.differs_since
         waiting = self.condition._replace(differs_since=since)
         due = waiting.changes_at(self.check)
         counts_at_once = before.fit is None or missing
         if counts_at_once or due is None or due <= now:
-            self._become(passes)
+            self._become(fit=passes)
             return
         reason = problem or f"{self.check.target} has not been up for long enough (rise_after)"
         self.condition = waiting._replace(reason=reason)
@@ -298,9 +301,8 @@ class HealthCheck:
             return
         self._began = self._watched = self._clock.seconds()
         self._set_timer(self.check.timeout + STUCK_AFTER, self._probe_overdue)
-        name_argument = (
-            (self.check.name,) if self.check.name else ()
-        )  # an older `Prober` takes none
+        # The `Prober` of an earlier release takes no name.
+        name_argument = (self.check.name,) if self.check.name else ()
         # The probe may complete synchronously.
         probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name_argument)
         probe.addCallbacks(lambda _: None, _as_check_failure).addCallback(
@@ -333,6 +335,7 @@ class HealthCheck:
 
     @property
     def _is_undecided(self) -> bool:
+        """Whether no result has set the state yet."""
         return self.condition.fit is None or self.condition.presumed
 
     def _void_if_paused(self, since: float) -> bool:
@@ -361,7 +364,7 @@ class HealthCheck:
         self.condition = before.uncounted()._replace(successes=successes, reason="")
         has_risen = not before.fit and successes >= self.check.rise
         if before.fit is None or has_risen:
-            self._become(True)
+            self._become(fit=True)
         elif before.presumed:
             self.condition = self.condition._replace(reason=UNPROVEN)
 
@@ -400,13 +403,14 @@ class HealthCheck:
             self.condition = self.condition._replace(denials=self.condition.denials + 1)
         counts = self.condition
         needed = 1 if self._is_undecided else self.check.fall
-        confirmed = counts.denials >= needed
-        if self._is_undecided or (counts.fit and counts.failures >= needed):
-            self._become(False, timed_out=not confirmed)
+        confirmed = counts.denials >= needed  # enough of the failures were not timeouts
+        has_fallen = counts.fit and counts.failures >= needed
+        if self._is_undecided or has_fallen:
+            self._become(fit=False, timed_out=not confirmed)
         elif counts.timed_out and confirmed:
             self.condition = counts._replace(timed_out=False)
             if self.check.timeout_penalty is not None:  # otherwise the effect stays the same
-                self._become(False)
+                self._become(fit=False)
 
     def _judge_role(self, error: CheckFailed) -> None:
         """Count the failure of a role check, and become a standby or silent if that is due."""
@@ -416,15 +420,16 @@ class HealthCheck:
         else:
             self.condition = before._replace(unanswered=0, denials=before.denials + 1)
         counts = self.condition
-        needed = 1 if self._is_undecided or isinstance(error, StandbyAnswer) else self.check.fall
+        counts_at_once = self._is_undecided or isinstance(error, StandbyAnswer)
+        needed = 1 if counts_at_once else self.check.fall
         was_standby = before.fit is False and not before.silent
         if was_standby:
             if counts.unanswered >= needed:
-                self._become(False, silent=True)
-        elif counts.denials >= needed and not counts.unanswered:
-            self._become(False)
+                self._become(fit=False, silent=True)
+        elif counts.denials >= needed and not counts.unanswered:  # a standby, by the last answer
+            self._become(fit=False)
         elif counts.failures >= needed and not before.silent:
-            self._become(False, silent=True)
+            self._become(fit=False, silent=True)
 
     def _become(self, fit: bool, *, silent: bool = False, timed_out: bool = False) -> None:
         """Change the state, report that, and update this node's eligibility.
@@ -433,6 +438,7 @@ class HealthCheck:
         """
         was_eligible = self.demotion is not None  # a failure would only have demoted this node
         self.condition = self.condition._replace(silent=silent, timed_out=timed_out)
+        # The descriptions need the new cause, but still the old `fit`, `since` and `presumed`.
         kind, text = self._describe_pass(was_eligible) if fit else self._describe_failure()
         is_normal = fit or (self.check.role and not silent)
         log = _log.info if is_normal else _log.warn
@@ -452,7 +458,7 @@ class HealthCheck:
             return "role", f"this node is primary: its {title} passes"
         after = self._clock.seconds() - self.condition.since
         again = "" if first else f" again, after {after:.1f} s"
-        if was_eligible or not self._others_pass(self):
+        if was_eligible or not self._others_pass(self):  # the node's health does not change
             kind = None if first else "check-passed"
             return kind, f"the {title} passes{again}"
         detail = f": its {title} passes" if self.check.name and not first else ""
@@ -494,9 +500,10 @@ class HealthCheck:
             down = check.kind == "link" and self.condition.differs_since is None
             self._impose(ExclusionCause.LINK if down else ExclusionCause.CHECK, "is failing")
         penalty = self.demotion if fit is False else None
-        self._eligibility.penalize(self._system, check.name, penalty or 0)
+        self._eligibility.penalize(self._system, check.name, penalty or _NO_PENALTY)
         if check.role:
-            self._role_checked(self._system, None if self.condition.silent else fit)
+            is_primary = None if self.condition.silent else fit  # None: unknown
+            self._role_checked(self._system, is_primary)
         if before != self._exclusion:
             self._withdraw(before)
 

@@ -59,6 +59,7 @@ class HealthChecks:
         self._note = note
         self._paused = paused
         self._last_stall = float("-inf")
+        # From `resume` until `start`, by system and check name.
         self._resumed: dict[tuple[str, str], CheckMemory] = {}
         self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
         self._links = LinkStates(clock, lambda: self._prober.links(), self._links_changed)
@@ -69,6 +70,7 @@ class HealthChecks:
 
     def _create_check(self, system: str, check: Check) -> HealthCheck:
         def others_pass(asking: HealthCheck) -> bool:
+            """Return whether each other check passes, only demotes, or only decides the role."""
             others = (
                 other_check for other_check in self._checks[system] if other_check is not asking
             )
@@ -98,6 +100,7 @@ class HealthChecks:
         :param before: this node's systems under the previous configuration.
         """
         self._prober = prober
+        # For each new system, the old ones from which it takes resources.
         origins = system_origins(self._config.systems, config.systems)
         self._config = config
         by_settings = {
@@ -133,13 +136,14 @@ class HealthChecks:
 
         :param origins: the present systems that it continues.
         """
+        # Each source overrides the one before: the presumed pass, the origins, the kept checks.
         states = {}
         if system.name in self._checks:
             passing = CheckResults(
                 fit=True, since=self._clock.seconds(), successes=0, failures=0, reason=""
             )
             states = dict.fromkeys(system.checks, passing)
-        for origin in reversed([*origins]):
+        for origin in reversed([*origins]):  # the first origin wins, as in `switch`
             states |= dict(self.results(origin))
         kept = _match_running(self._checks.get(system.name, []), system.checks)
         return states | {check: runner.condition for check, runner in kept.items()}
@@ -216,7 +220,8 @@ class HealthChecks:
                 runner.link_changed(self._links.problem(name), missing=not self._links.exists(name))
 
     def _stalled(self, since: float) -> bool:
-        self._lag_monitor.check()
+        """Return whether the event loop has stalled at or after a time."""
+        self._lag_monitor.check()  # its own timer may not have run since the stall
         return self._last_stall >= since
 
     def _late(self, lag: float) -> None:
@@ -251,13 +256,19 @@ def _match_running(
 
 
 def _severity(runner: HealthCheck) -> tuple[bool, bool, int, bool]:
-    """Return a sort key that is highest for the check in the worst state."""
+    """Return a sort key that is highest for the check in the worst state.
+
+    It compares whether the check excludes the node, whether it has no result, its present penalty,
+    and whether its last probe has failed.
+    """
     fails = runner.condition.fit is False
     undecided = runner.condition.fit is None
     penalty = runner.demotion
     if runner.check.role:  # a standby is healthy
-        return False, undecided, 0, False
-    excludes = fails and penalty is None
-    demotion = (penalty or 0) if fails else 0
-    has_recent_failure = bool(runner.condition.reason)
+        excludes = has_recent_failure = False
+        demotion = 0
+    else:
+        excludes = fails and penalty is None
+        demotion = (penalty or 0) if fails else 0
+        has_recent_failure = bool(runner.condition.reason)
     return excludes, undecided, demotion, has_recent_failure

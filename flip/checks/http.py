@@ -72,6 +72,7 @@ class HttpProbe:
         check = self._check
         if not check.uses_tls:
             return None
+        # `host` may have a port; with "//", it parses as the authority of a URL.
         hostname = urlsplit(f"//{check.host}" if check.host else check.target).hostname
         with self._errors.converted():
             from flip.checks.tls import TlsClient
@@ -90,11 +91,15 @@ class HttpProbe:
         agent = Agent.usingEndpointFactory(self._reactor, endpoints)
         uri = URI.fromBytes(self._check.target.encode("ascii"))
         uri.path = uri.path or b"/"  # Twisted adds it only if there is no query
-        answered = agent.request(b"GET", uri.toBytes(), self._headers, None)
+        answered = agent.request(b"GET", uri.toBytes(), self._headers, None)  # no body
         judged: Deferred[None] = answered.addCallback(self._judge)
         return within(self._reactor, self._check.timeout, judged).addErrback(self._failed, tls)
 
     def _judge(self, response: IResponse) -> Deferred[None] | None:
+        """Raise unless the status is the expected one, or return a search of the body that fails.
+
+        `standby` is either a status, or bytes to find in the body of an unexpected response.
+        """
         check = self._check
         answer = f"returned status {response.code}, expected {check.expect}"
         if response.code != check.expect and isinstance(check.standby, bytes):
@@ -193,7 +198,7 @@ class _StandbySearch(_DiscardBody):
         self.failed: Deferred[None] = Deferred()
         self._standby = standby
         self._details = details
-        self._tail = b""
+        self._tail = b""  # the end of the last chunk, because a match may span two
 
     def dataReceived(self, data: bytes) -> None:
         received = self._tail + data

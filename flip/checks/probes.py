@@ -45,7 +45,14 @@ class RunProbe:
     ) -> None:
         config = json.dumps(dict(system.config), sort_keys=True)
         self._call = HookCall(
-            hook, "check", system.name, "", config, node, check.timeout, members=("",)
+            hook,
+            event="check",
+            system=system.name,
+            datum="",
+            config=config,
+            node=node,
+            timeout=check.timeout,
+            members=("",),
         )
         self._runner = runner
         self._seconds = seconds

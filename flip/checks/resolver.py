@@ -79,7 +79,7 @@ class ThreadedResolver:
         resolutionReceiver.resolutionBegan(lookup)
         waiting = self._waiting.setdefault(hostName, [])
         waiting.append(deliver)
-        if len(waiting) == 1:
+        if len(waiting) == 1:  # no lookup of this name is running yet
             try:
                 start_daemon_thread(partial(self._look_up, hostName), "resolver")
             except RuntimeError:  # the thread limit was reached
@@ -89,7 +89,7 @@ class ThreadedResolver:
     def _look_up(self, name: str) -> None:
         results: Found = ()
         with suppress(OSError, UnicodeError):  # unknown or invalid name
-            results = self._getaddrinfo(name, 0, type=socket.SOCK_STREAM)
+            results = self._getaddrinfo(name, 0, type=socket.SOCK_STREAM)  # for any port
         self._reactor.callFromThread(self._end, name, results)
 
     def _end(self, name: str, results: Found) -> None:

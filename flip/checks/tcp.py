@@ -45,7 +45,7 @@ class TcpProbe:
         """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response."""
         wanted = self._check.answer
         standby = self._check.standby if isinstance(self._check.standby, bytes) else None
-        protocol = (
+        protocol = (  # the plain `Protocol` only connects
             Protocol
             if wanted is None
             else partial(SendExpectProtocol, self._check.send, wanted, standby)
@@ -109,7 +109,8 @@ class SendExpectProtocol(Protocol):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail the check, unless a clean close is the expected response to a half-close."""
         if not self.answered.called:
-            alive = not self._expect and not self._send and reason.check(ConnectionDone)
+            half_closed = not self._expect and not self._send
+            alive = half_closed and reason.check(ConnectionDone)
             after = f"after {_quoted(self._received)}" if self._received else "without a response"
             self._end(None if alive else f"connection closed {after}")
 
@@ -145,7 +146,7 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
             raise CheckTimedOut(f"no response within {seconds:g} s")
         return result
 
-    timers.start(seconds, timers.start, 0, expire)
+    timers.start(seconds, timers.start, 0, expire)  # the second timer runs after the next poll
     return deferred.addBoth(ended)
 
 
@@ -194,6 +195,7 @@ def described(failure: Failure) -> str:
 
 
 def _quoted(data: bytes | bytearray) -> str:
+    """Quote the start of the data; one byte more than `shown` keeps makes it mark the cut."""
     return shown(data[: LONGEST + 1].decode(errors="replace"))
 
 

@@ -27,7 +27,7 @@ from flip.log import few
 NOT_YET_VALID = 9
 EXPIRED = 10
 SELF_SIGNED = 18
-UNKNOWN_ISSUER = (2, 19, 20, 21)
+UNKNOWN_ISSUER = (2, 19, 20, 21)  # the ways in which a chain can end without a trusted authority
 # OpenSSL's reasons, which vary by version, when the first bytes received are not a TLS record.
 NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
 DISK_FAULTS = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ETIMEDOUT)
@@ -41,7 +41,8 @@ class TlsClient:
 
     :param name: the host name or IP address to request and to verify.
     :param ca_file: the trusted authorities; None selects those of the operating system.
-    :param context: the result of `load_context`. Without it, a client that verifies blocks.
+    :param context: the result of `load_context`. Without it, a client that verifies calls that
+        itself, which blocks.
     :raises CheckFailed: `ca_file` cannot be used.
     """
 
@@ -50,7 +51,7 @@ class TlsClient:
     ) -> None:
         self._name = name.strip("[]").rstrip(".")
         self._is_address = isIPAddress(self._name) or isIPv6Address(self._name)
-        self._rejection: str | None = None
+        self._rejection: str | None = None  # why `_verify` has refused a certificate
         self._verifies = verify
         if context is None:
             context = load_context(ca_file) if verify else CertificateOptions().getContext()
