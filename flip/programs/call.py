@@ -89,13 +89,13 @@ class Hook(NamedTuple):
     def of_record(cls, words: tuple[str, ...]) -> Hook:
         """Rebuild a hook from `recorded`. An empty record gives a hook that cannot be run."""
         if len(words) == 1 and words[0] in PROVIDERS:
-            return cls(words[0], ())
+            return cls(name=words[0], argv=())
         if words[-2:-1] == (_END_OF_SERVICE,):
-            return cls(words[-1], (), service=cls.of_record(words[:-2]))
+            return cls(name=words[-1], argv=(), service=cls.of_record(words[:-2]))
         if _END_OF_ARGUMENTS in words:
             end = words.index(_END_OF_ARGUMENTS)
-            return cls(words[-1], words[end + 1 :], words[:end])
-        return cls(words[-1] if words else "?", words)
+            return cls(name=words[-1], argv=words[end + 1 :], arguments=words[:end])
+        return cls(name=words[-1] if words else "?", argv=words)
 
 
 PROBE = Hook("probe", ())  # stands for a system's `verify` in the form of a TCP or HTTP check
@@ -282,6 +282,7 @@ def is_absent(call: Call, message: str) -> bool:
     call = call._replace(hook=call.hook.program)
     if not call.hook.argv:
         return not call.hook.provided
+    # Only the text of the error is left, so compare it with those that `why_not` would give.
     errors = (OSError(number, "") for number in (errno.ENOENT, errno.ENOEXEC, errno.EACCES))
     return any(why_not(call, error) in message for error in errors)
 

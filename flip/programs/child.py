@@ -30,6 +30,8 @@ from flip.programs.protection import expose
 from flip.programs.spawning import above_standard_streams, discard_output, spawn
 from flip.timers import Timers
 
+_STDIN = 0
+
 Received = Callable[[int, bytes], None]  # called with the stream number and the data
 Ended = Callable[[int | None], None]  # called with the exit code; see `Child.watch`
 
@@ -61,9 +63,9 @@ class Child:
             for index, fd in enumerate(opened):
                 opened[index] = above_standard_streams(fd)
             stdout_read, stdout_write, stderr_read, stderr_write, *stdin_fds = opened
-            no_input = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
+            no_input = (os.POSIX_SPAWN_OPEN, _STDIN, os.devnull, os.O_RDONLY, 0)
             streams = (
-                (os.POSIX_SPAWN_DUP2, stdin_fds[0], 0) if stdin_fds else no_input,
+                (os.POSIX_SPAWN_DUP2, stdin_fds[0], _STDIN) if stdin_fds else no_input,
                 (os.POSIX_SPAWN_DUP2, stdout_write, STDOUT),
                 (os.POSIX_SPAWN_DUP2, stderr_write, STDERR),
             )
@@ -141,7 +143,8 @@ class _Unobserved:
 
     def reapProcess(self) -> None:
         with suppress(ChildProcessError):  # other code in this process has reaped it
-            if not os.waitpid(self._pid, os.WNOHANG)[0]:
+            exited_pid, _ = os.waitpid(self._pid, os.WNOHANG)
+            if not exited_pid:
                 return
         unregisterReapProcessHandler(self._pid, self)
 
@@ -157,9 +160,9 @@ class _Pipe:
         os.set_blocking(fd, False)
         self._reactor = reactor
         self._stream = stream
-        self._fd = fd
+        self._fd = fd  # -1 once it is closed
         self._received: Received | None = None
-        self._bytes = 0
+        self._bytes = 0  # read so far
         self._timers = Timers(reactor)
 
     def start(self, received: Received) -> None:

@@ -70,6 +70,7 @@ class GroupCall:
         """
         if failure is None:
             return
+        # A plain data point is its own only member, which the message need not name.
         alone = self._call.members == (self._call.datum,)
         self._failures.append(failure if alone else f"{self._done[-1]}: {failure}")
         if self._event != DOWN:

@@ -65,13 +65,13 @@ def find_hook(
     """
     name = executable(hook)
     arguments = None if isinstance(hook, str) else hook[1:]
-    if name == UNITS_HOOK:
+    if name == UNITS_HOOK:  # the bundled program behind `units`; its arguments are the units
         return Hook("units", _argv(OWN / name), arguments)
     refused = []
     for place, ends_search in _candidates(name, base, hook_dir, path):
         reason = _refusal(place, user)
         if reason is None:
-            if arguments == () and _is_own(place):
+            if arguments == () and _is_own(place):  # a list of only the name passes no arguments
                 raise HookNotFound(f'{name} needs DATUM and CONFIG; write "{name}", not a list.')
             prefix = () if user is None else launcher(user, place)
             return Hook(name, (*prefix, *_argv(place)), arguments)
@@ -166,10 +166,12 @@ def find_notified(config: Config, path: str) -> dict[str, Hook]:
 
     Programs that `find_hooks` rejects are omitted.
     """
-    return _notified(config, path)[0]
+    hooks, _ = _notified(config, path)
+    return hooks
 
 
 def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[ValidationIssue]]:
+    """Return the notify programs by system, and the errors of those that cannot be run."""
     wanted: list[tuple[str, JsonPath, Program | None]] = [("", ("notify",), config.notify)]
     for name in config.me.systems:
         wanted.append((name, ("cluster", "system", name, "notify"), config.systems[name].notify))
@@ -229,6 +231,7 @@ def wanted_programs(system: System) -> Iterator[tuple[str, JsonPath, Program]]:
         yield "alive", ("alive",), system.alive
         yield "down", ("down",), system.down
     if system.verify is not None:
+        # With a provider or units, the program does not cover the whole data point.
         event = VERIFY_SERVICE if system.provider or system.units else "verify"
         yield event, ("verify",), system.verify
     if system.verify_check is not None and system.verify_check.kind == "run":
@@ -267,6 +270,7 @@ def _candidates(
         for entry in path.split(os.pathsep):
             if os.path.isabs(entry):
                 yield Path(entry, hook), False
+        # The directory also has modules and internal programs, which are not hooks.
         if not hook.startswith((".", "_")) and not hook.endswith(".py"):
             yield OWN / hook, False
 
@@ -292,9 +296,9 @@ def _refusal(place: Path, user: str | None = None) -> str | None:
         return "is a directory"
     if not stat.S_ISREG(mode):
         return "is not a regular file"
-    if not mode & 0o111:
+    if not mode & (stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH):
         return f"is not executable (chmod +x {place})"
-    if user is None and not os.access(place, os.X_OK):
+    if user is None and not os.access(place, os.X_OK):  # `launcher` tests any other user
         return (
             f"cannot be executed by user {os.getuid()} (check its mode, {stat.S_IMODE(mode):o},"
             " and whether its file system is mounted noexec)"
@@ -329,6 +333,7 @@ def _unrunnable(place: Path) -> str | None:
 
 
 def _is_own(place: Path) -> bool:
+    """Return whether a file is a bundled hook that the daemon's interpreter can run."""
     return place.parent == OWN and bool(sys.executable)
 
 

@@ -59,7 +59,7 @@ class Lines:
         self.dropped = 0  # bytes that were not logged
         self._on_line = on_line
         self._logged = 0
-        self._rest = b""
+        self._rest = b""  # the start of the unfinished line
         self._last = b""
 
     @property
@@ -102,6 +102,7 @@ class Lines:
     def _skip(self, data: bytes) -> None:
         """Discard output cheaply, keeping only the last line."""
         self.dropped += len(data)
+        # The end has room for one finished line and the start of the next.
         lines = (self._rest + data[-2 * LINE_BYTES :]).split(b"\n")
         self._rest = lines.pop()[:LINE_BYTES]
         self._last = next((line.strip() for line in reversed(lines) if line.strip()), self._last)

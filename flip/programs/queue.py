@@ -158,6 +158,10 @@ class _Run(Generic[T]):
 class ProgramQueue(Generic[T]):
     """Runs the jobs of one kind of program.
 
+    A job *waits* in both `_waiting` and `_topics`, from `add` until `_remove` or `discard`. It then
+    *runs* in both `_runs` and `_running`, from `_start` until `_ended`. If it fails, it stays in
+    `_failed`, and a retry is a new job.
+
     :param alarm: raises and clears alarms; without it, failures are only logged.
     """
 
@@ -174,7 +178,7 @@ class ProgramQueue(Generic[T]):
         self._alarm = alarm
         self._kind = kind
         self._rules = rules
-        self._retries = rules.retries
+        self._retries = rules.retries  # `drain` may turn them off
         self._waiting: dict[Job[T], None] = {}  # in order
         self._topics: dict[Hashable, list[Job[T]]] = {}  # the same jobs
         self._runs: dict[Hashable, _Run[T]] = {}  # by lane
@@ -185,6 +189,7 @@ class ProgramQueue(Generic[T]):
         self._started: dict[Hashable, float] = {}  # when each lane last started a run
         self._timers = Timers(clock)  # stopped when the queue is closed
         self._drained: Deferred[None] | None = None  # set while `drain` waits
+        # Stores the failed jobs; `resume` sets it.
         self._save: Callable[[Iterable[Job[T]]], None] = lambda failed: None
 
     @property
@@ -291,7 +296,7 @@ class ProgramQueue(Generic[T]):
         """
         self._retries = self._retries and limit is not None
         for job in self._waiting:
-            job.due = 0.0
+            job.due = 0.0  # at once, without the rest of its backoff
         if not (self.idle or self._timers.stopped):
             self._wake(self._rules.delay)
             drained = Deferred[None]()
@@ -354,7 +359,10 @@ class ProgramQueue(Generic[T]):
         return (job.lane, *self._kind.shared_lanes(job))
 
     def _wake_or_close(self, delay: float | None = None) -> None:
-        """Schedule a dispatch if jobs wait; otherwise close a draining queue that is idle."""
+        """Schedule a dispatch if jobs wait; otherwise close a draining queue that is idle.
+
+        :param delay: in seconds; None for that of the rules.
+        """
         if self._waiting:
             self._wake(self._rules.delay if delay is None else delay)
         elif self._drained is not None and not self._runs:
@@ -372,7 +380,8 @@ class ProgramQueue(Generic[T]):
         now = self._clock.seconds()
         ready = self._ready()
         # The lane that has waited longest comes first, in case not all of them can run.
-        for lane in sorted(ready, key=lambda lane: self._started.get(lane, -1.0)):
+        never = -1.0  # before any time on the clock
+        for lane in sorted(ready, key=lambda lane: self._started.get(lane, never)):
             # A call that cannot start ends at once, and its end may replace other jobs.
             jobs = [job for job in ready[lane] if job in self._waiting]
             has_capacity = len(self._runs) != self._rules.most_running
@@ -430,13 +439,14 @@ class ProgramQueue(Generic[T]):
                 self.clear(job.topic for job in run.jobs if not job.silent)
             self._kind.ended(run.jobs)
         finally:
-            self._wake_or_close(None if run.calls else 0.0)
+            self._wake_or_close(delay=None if run.calls else 0.0)  # no pause after an empty run
 
     def _fail(self, jobs: Sequence[Job[T]], error: str) -> None:
         """Raise the alarm for failed jobs, or else log them, and queue their retries."""
         current = [job for job in jobs if not job.silent and not self._is_superseded(job)]
         logged_by_alarm = bool(current) and self._alarm is not None
-        if not logged_by_alarm and any(job.topic not in self._failed for job in jobs):
+        is_new_failure = any(job.topic not in self._failed for job in jobs)
+        if is_new_failure and not logged_by_alarm:
             _log.warn("{call} failed: {reason}", call=self._kind.describe(jobs), reason=error)
         self._failed |= {job.topic: job for job in current}
         self._report(current)

@@ -152,14 +152,20 @@ class HookRunner:
         process.watch(run.output.received, run.ended)  # may call `ended` synchronously
         return run.done
 
-    def _forget(self, run: _Run, pid: int, ended: bool) -> None:
-        """Stop tracking a hook that has exited or has survived SIGKILL."""
+    def _forget(self, run: _Run, pid: int, *, ended: bool) -> None:
+        """Stop tracking a hook that has `ended`, or has survived SIGKILL and so stays on record."""
         if ended and self._running_hooks is not None:
             self._running_hooks.remove(pid)
         last = self._runs == {run}
         self._runs.discard(run)
         if last and self._ended is not None:
             self._reactor.callLater(0, self._ended.callback, None)  # after the hook's own result
+
+
+class _Forget(Protocol):
+    """See `HookRunner._forget`."""
+
+    def __call__(self, run: _Run, pid: int, *, ended: bool) -> None: ...
 
 
 class _Run:
@@ -171,7 +177,7 @@ class _Run:
         call: Call,
         process: _Process,
         started: float,
-        forget: Callable[[_Run, int, bool], None],
+        forget: _Forget,
     ) -> None:
         self.done: Deferred[HookResult] = Deferred(self._cancelled)
         self._reactor = reactor
@@ -214,7 +220,7 @@ class _Run:
             **self._names(),
             pid=self._process.pid,
         )
-        self._forget(self, self._process.pid, False)
+        self._forget(self, self._process.pid, ended=False)
 
     def _cancelled(self, done: Deferred[HookResult]) -> None:
         now = self._reactor.seconds()
@@ -239,12 +245,12 @@ class _Run:
     def ended(self, code: int | None) -> None:
         """Handle the exit of the process; see `Child.watch`."""
         self._timers.stop()
-        self._forget(self, self._process.pid, True)
+        self._forget(self, self._process.pid, ended=True)
         dropped = self.output.ended()
         if dropped is not None:
             self._log_output(_log.debug if self._call.frequent else _log.warn, dropped)
         if self.done.called:
-            return
+            return  # it was cancelled
         reason = self._escalation.verdict or verdict(code)
         if reason is None:
             self.done.callback(HookResult(self._reactor.seconds() - self._started))
@@ -272,7 +278,7 @@ def run_group(
     :param seconds: returns the current time.
     :returns: fires with the result, or fails with `HookFailed`.
     """
-    group_call = GroupCall(call, call.timeout / len(call.members))
+    group_call = GroupCall(call, least=call.timeout / len(call.members))
     running: list[Deferred[HookResult]] = []  # holds only the current program, for `cancelled`
 
     def cancelled(_: object) -> None:

@@ -80,9 +80,9 @@ class RunningHooks:
         self._kill = kill
         self._running: dict[int, Entry] = {}
         self._boot = ""
-        self._lines = 0
+        self._lines = 0  # in the file, including those of hooks that have exited
         self._complete = False  # whether the file is complete, so that appending is enough
-        self._reported = False
+        self._reported = False  # whether the current write error has been logged
 
     def add(self, pid: int) -> None:
         """Record a hook that has started as the leader of its own process group."""
@@ -116,7 +116,7 @@ class RunningHooks:
         except OSError as error:
             self._report(error)
         for entry in entries:
-            if self._entry(entry.pid) == entry:
+            if self._entry(entry.pid) == entry:  # it still runs, and its PID was not reused
                 self._end(entry)
         if entries:
             self._rewrite()
