@@ -19,6 +19,26 @@ from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, Requ
 _log = Logger()
 
 
+def new_request(
+    matter: RequestType,
+    number: int,
+    *,
+    ballot: Ballot = NO_BALLOT,
+    document: bytes = b"",
+    disk: str = "",
+) -> ConsensusRequest:
+    """Build a request. The transport fills in its incarnation and nonce when it sends it."""
+    return ConsensusRequest(
+        incarnation=0,
+        nonce=0,
+        matter=matter,
+        number=number,
+        ballot=ballot,
+        document=document,
+        disk=disk,
+    )
+
+
 class RevisionFormat(Protocol):
     """What Paxos has to know about the encoded revisions, which are otherwise opaque to it."""
 
@@ -71,6 +91,8 @@ class Acceptor:
     async def vote(self, question: ConsensusRequest) -> ConsensusResponse:
         """Answer `RequestType.PREPARE` or `RequestType.ACCEPT`.
 
+        A response is a vote in favour only if its `promised` is the request's ballot.
+
         :raises OSError: the vote cannot be made durable.
         """
         state = self._acceptor_store.state
@@ -112,7 +134,14 @@ class Acceptor:
         """Build a response from this acceptor's current state."""
         state = self._acceptor_store.state
         return ConsensusResponse(
-            0, question.nonce, state.disk, state.number, promised, accepted, document, complaints
+            incarnation=0,  # the transport fills it in
+            nonce=question.nonce,
+            disk=state.disk,
+            in_force=state.number,
+            promised=promised,
+            accepted=accepted,
+            document=document,
+            complaints=complaints,
         )
 
     def learn(self, answer: ConsensusResponse) -> None:
@@ -124,6 +153,8 @@ class Acceptor:
         """Store a committed revision, and reset the acceptor state for the next one."""
         state = self._acceptor_store.state
         same_file = self._revisions.same_file(state.document, document)
+        # All that still matters is whether this storage was a founder (`AcceptorSet.was_known`).
+        own_entry = {id: disk for id, disk in state.founders.items() if disk == state.disk}
         written = self._acceptor_store.write(
             number=number,
             document=document,
@@ -132,7 +163,7 @@ class Acceptor:
             accepted=None,
             proposal=b"",
             base=self._revisions.base(state, document),
-            founders={id: disk for id, disk in state.founders.items() if disk == state.disk},
+            founders=own_entry,
         )
         # If the write fails, a restarted node fetches the revision again.
         written.addErrback(log_write_failure)

@@ -47,13 +47,12 @@ class AcceptorSet:
     def behind(self, ids: Iterable[str]) -> list[str]:
         """Return the peers among `ids` that are not known to run the committed revision."""
         number = self._acceptor_store.state.number
-        return [
-            id
-            for id in ids
-            if id != self.me
-            and id in self._roster
-            and ((record := self._roster[id].record) is None or record.revision != number + 1)
-        ]
+
+        def runs_committed(id: str) -> bool:
+            record = self._roster[id].record
+            return record is not None and record.revision == number + 1
+
+        return [id for id in ids if id != self.me and id in self._roster and not runs_committed(id)]
 
     def has_applied(self, id: str, number: int) -> bool:
         """Return whether a node is known to have applied this revision or a later one."""
@@ -105,7 +104,10 @@ class AcceptorSet:
         return state.number > 0 and decode(state.document).members.get(self.me) != state.disk
 
     def was_known(self, revision: int) -> bool:
-        """Return whether this node's storage is known to have been a member under a revision."""
+        """Return whether this node's storage is known to have been a member under a revision.
+
+        :param revision: its number; 0 stands for the time before the first revision.
+        """
         state = self._acceptor_store.state
         if not revision:
             return state.founders.get(self.me) == state.disk
@@ -116,6 +118,7 @@ class AcceptorSet:
 
         The quorum is a majority or, if a majority is permanently lost, all remaining acceptors.
         A member that runs with new storage then stays a member, so that it keeps its data points.
+        The result's `base` is then a forced reconfiguration instead of `document`.
         """
         revision = decode(document)
         members = revision.members
@@ -127,13 +130,12 @@ class AcceptorSet:
         running = {id: disks[id] for id in members if id in disks}
         if not remaining:  # every vote is lost, so the members continue with their new storage
             remaining = running
-        if not remaining:
+        if not remaining:  # no member is known to run, so there is nothing to force
             return Members(members, needed, document)
         replaced = {id: disk for id, disk in running.items() if disk != members[id]}
         staying = remaining | {id: disk for id, disk in replaced.items() if id in revision.wanted}
-        return Members(
-            remaining, len(remaining), encode(forced_revision(revision, document, staying))
-        )
+        forced = forced_revision(revision, document, staying)
+        return Members(remaining, needed=len(remaining), base=encode(forced))
 
     def restores_votes(self, base: Revision) -> bool:
         """Return whether the base of the next change has the new storage of any member."""

@@ -15,9 +15,9 @@ from flip.journal.grant_store import BLOCKED, STUCK, GroupCommit, InThread
 from flip.log import Logger
 from flip.wire.messages import Ballot
 
-AGREEMENT = disk.AGREEMENT
+AGREEMENT = disk.AGREEMENT  # the name of the file in the state directory
 CHECKSUM = "checksum"
-NO_BALLOT = Ballot(0, 0, "")
+NO_BALLOT = Ballot(0, 0, "")  # lower than every real ballot
 
 _log = Logger()
 
@@ -65,7 +65,8 @@ class AcceptorStore:
     :param in_thread: runs disk I/O and other slow work in a thread.
     :param now: returns the time in seconds.
     :param keep: called with the number and bytes of each newly committed revision.
-    :param clock: with it, a write fails after `STUCK` seconds, so that no change waits for a thaw.
+    :param clock: with it, a write fails after `STUCK` seconds; otherwise a frozen file system
+        would block a change indefinitely.
     """
 
     def __init__(
@@ -93,11 +94,13 @@ class AcceptorStore:
         return written.addTimeout(STUCK, self._clock, _blocked)
 
     def _prepare(self) -> Callable[[], None]:
+        """Snapshot the state, and return the function that `GroupCommit` runs in a thread."""
         state = self.state
         return lambda: self._save(serialized(state))
 
 
 def _blocked(cancellation: object, seconds: float) -> None:
+    """Report the timeout of a write as an `OSError`, like any other failure of the disk."""
     raise TimeoutError(BLOCKED)
 
 

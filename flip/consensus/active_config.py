@@ -29,6 +29,7 @@ from flip.programs.hooks import Hook
 from flip.wire.seal import stretch
 
 WHERE = ("ip", "port")  # the settings that make up a server's address
+_NODE_WIDE = ""  # in place of a system's name, for the node-wide notify program
 
 
 class ActiveConfig(NamedTuple):
@@ -108,6 +109,8 @@ def renumbered(
 def resolve(host: HostAccess, config: Config, file: Values, running: Values) -> ActiveConfig:
     """Find the programs and derive the keys of a configuration.
 
+    :param file: the node's own file.
+    :param running: the settings from which `config` was built; usually `file` too.
     :raises ConfigError: a program cannot be run.
     """
     hooks, notified = host.programs(config)
@@ -139,8 +142,8 @@ def with_programs(host: HostAccess, loaded: ActiveConfig) -> ActiveConfig:
     :raises ConfigError: the node-wide notify program, which is node-local, cannot be run.
     """
     (hooks, notified), missing = host.search(loaded.config)
-    if "" in missing:
-        raise ConfigError(str(loaded.config.path), missing[""])
+    if _NODE_WIDE in missing:
+        raise ConfigError(str(loaded.config.path), missing[_NODE_WIDE])
     return loaded._replace(hooks=hooks, notified=notified, missing=missing)
 
 
@@ -164,11 +167,13 @@ def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> V
         )
         raise ConfigError(host.path, (Problem("id", message),))
     file_keys = configure(host, file, id).keys
-    keys = [*file_keys, *revision.keys]
-    if file_keys[0] in (*revision.keys, *revision.revoked):
-        keys = revision.keys
+    # A key that the stored revision does not know may be the cluster's newer one, so it goes first.
+    is_known_key = file_keys[0] in (*revision.keys, *revision.revoked)
+    keys = revision.keys if is_known_key else [*file_keys, *revision.keys]
     servers = {**revision.wanted, **file["servers"]}
-    return {name: value for name, value in local(file).items() if name != "witness"} | {
+    # It gets no witness, for the same reason as a joining node in `committed`.
+    node_local = {name: value for name, value in local(file).items() if name != "witness"}
+    return node_local | {
         "key": [*dict.fromkeys(keys)],
         "servers": {id: {name: server[name] for name in WHERE} for id, server in servers.items()},
     }
@@ -259,8 +264,9 @@ def starting(host: HostAccess, document: Document, id: str, state: AcceptorState
         host.configure(document, id)
     except ConfigError as error:
         # The revision replaces the cluster-wide settings, so only node-local ones are fatal.
-        faults = {fault.path[0] for fault in document.faults} - {"key_file"}
-        if not revision.includes(id) or not faults.isdisjoint(OWN):
+        # The key file is exempt, because the revision has the keys.
+        faulty_settings = {fault.path[0] for fault in document.faults} - {"key_file"}
+        if not revision.includes(id) or not faulty_settings.isdisjoint(OWN):
             raise
         return build(host, id, local(file), revision)._replace(invalid=error)
     return build(host, id, file, revision)
@@ -274,7 +280,8 @@ def _first_start(
         return resolve(host, config, file, file)
     except ConfigError as error:
         *others, last = error.problems
-        if state.base or len(config.servers) == 1 or not last.place.startswith("cluster."):
+        may_be_behind_peers = not state.base and len(config.servers) != 1
+        if not (may_be_behind_peers and last.place.startswith("cluster.")):
             raise
         advice = "If the cluster has changed this, update the file from 'flip config' on a peer."
         advised = Problem(last.place, f"{last.message} {advice}")
@@ -291,7 +298,10 @@ def with_precedence(loaded: ActiveConfig, precedence: int) -> ActiveConfig:
 def _holding_back(host: HostAccess, loaded: ActiveConfig, base: bytes) -> ActiveConfig:
     """Before the first revision, start with the previous file if the current one was edited.
 
-    `flip.reconfiguration.edits` applies the edit unless peers still run the previous file.
+    `flip.reconfiguration.file_watch` applies the edit unless peers still run the previous file. An
+    edit that changes a server's address, or adds this node, is not held back.
+
+    :param base: the previous file's cluster-wide settings, as JSON; empty if unknown.
     """
     previous = msgspec.json.decode(base) if base else {}
     if "cluster" not in previous or loaded.config.joining or equivalent(previous, loaded.shared):

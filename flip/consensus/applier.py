@@ -8,8 +8,9 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred, DeferredLock
 
 from flip.alarms import Alarm, AlarmCode
+from flip.consensus.acceptor import new_request
 from flip.consensus.acceptor_set import AcceptorSet
-from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.revision import Revision, decode
 from flip.errors import FlipError
 from flip.log import Logger
@@ -85,7 +86,8 @@ class RevisionApplier:
         self._acceptor_set = acceptor_set
         self._ask_each = ask_each
         self._applied = acceptor_store.state.document  # the revision with which the node started
-        self._removed = self._locked_out = False
+        self._removed = False
+        self._locked_out = False
         self._running = False  # `_follow` is running or waiting for the lock
         self._lock = DeferredLock()  # held while the active configuration changes
 
@@ -95,7 +97,7 @@ class RevisionApplier:
             revision = decode(self._applied)
             self._admit(revision)
             if not revision.includes(self._acceptor_set.me):
-                self._applied = b""
+                self._applied = b""  # so that `_follow` handles the removal
                 self.catch_up()
 
     def catch_up(self) -> None:
@@ -126,7 +128,8 @@ class RevisionApplier:
 
         A forced reconfiguration never waits, because its lease voters hold down for long enough.
         """
-        if wanted.number > self._acceptor_store.state.number + 1:
+        is_forced = wanted.number > self._acceptor_store.state.number + 1  # its number jumps
+        if is_forced:
             return ()
         # Wait for the last revision to be applied: the delay counts from when all nodes run it.
         return await self._lock.run(lambda: Deferred.fromCoroutine(self._host.timely(wanted)))
@@ -139,6 +142,7 @@ class RevisionApplier:
                 self._admit(revision)
                 if not revision.includes(self._acceptor_set.me):
                     self._retire(removed=True)
+                    # `_applied` stays as it is, so each `catch_up` repeats this until it succeeds.
                     if self.alarm != REMOVED and await self._pass_on(revision):
                         self.raise_alarm(REMOVED)
                     return
@@ -153,6 +157,7 @@ class RevisionApplier:
                 self.alarm = None
                 self._applied = document
                 self._acceptor_set.active = revision.number
+                # A record has the number plus one; 0 marks a version without revisions.
                 self._membership.own.amend(revision=revision.number + 1)
         finally:
             self._running = False
@@ -178,7 +183,7 @@ class RevisionApplier:
         """
         state = self._acceptor_store.state
         members = revision.members
-        question = ConsensusRequest(0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document)
+        question = new_request(RequestType.TELL, state.number, document=state.document)
         answers = await self._ask_each([*members], question)
         informed = sum(answer.in_force >= state.number for answer in answers.values())
         latest = decode(self._acceptor_store.state.document)

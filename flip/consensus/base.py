@@ -3,6 +3,9 @@
 A reload commits only the differences between the file and its base. This module decides which base
 stays valid when a revision arrives, and detects revisions that have *diverged*: neither descends
 from the other, as after a forced reconfiguration on one side of a partition.
+
+A *document* is an encoded revision. A file without a "cluster" setting is the minimal one with
+which an invited node joins; it has no edits.
 """
 
 from __future__ import annotations
@@ -27,7 +30,11 @@ def has_diverged(replaced: bytes, document: bytes) -> bool:
     if digest(replaced) in ancestors:
         return False
     # A revision lists only its latest ancestors, so a much older one is not in the list either.
-    return len(ancestors) < REMEMBERED or not {*ancestors}.isdisjoint(decode(replaced).earlier)
+    lists_all_ancestors = len(ancestors) < REMEMBERED
+    if lists_all_ancestors:
+        return True
+    # If the list reaches back to a common ancestor, it would have included `replaced` too.
+    return not {*ancestors}.isdisjoint(decode(replaced).earlier)
 
 
 def describe_divergence(replaced: bytes, document: bytes) -> str:
@@ -55,7 +62,9 @@ def reflected(state: AcceptorState, file: Values) -> int:
     if not state.number or base is None or "cluster" not in base:
         return state.number
     withdrawn = decode(state.document).withdrawn
-    return max(state.base_revision, 0, *(withdrawn.get(value, 0) for value in given_up(base, file)))
+    # The revisions in which the cluster gave up the values that the file gives up as well.
+    contained = [withdrawn.get(value, 0) for value in given_up(base, file)]
+    return max([state.base_revision, *contained])
 
 
 def withdrawn_since_base(state: AcceptorState) -> dict[str, int]:
@@ -69,6 +78,7 @@ def carried_over(state: AcceptorState, document: bytes) -> bytes:
 
     A base implies that the cluster has committed its edits. That is not true of the file with which
     a node started after losing its state, nor of edits that a divergence has discarded.
+    The result is then empty.
     """
     if state.number and not has_diverged(state.document, document):
         return state.base
@@ -76,10 +86,11 @@ def carried_over(state: AcceptorState, document: bytes) -> bytes:
     if base is None:
         return b""
     revision = decode(document)
-    if state.number:
+    if state.number:  # the revisions have diverged
         return state.base if file_digest(base) in revision.files else b""
     if "cluster" not in base:
         return b""
+    # This is the node's first revision. The base stays if it voted for it, or ran it as a founder.
     voted = state.proposal and equivalent(base, decode(state.proposal).file)
     # A founder may have been away when a majority committed the first revision.
     ran = state.founders and (

@@ -6,6 +6,10 @@ nodes that have lost their state, could start a second history.
 
 Until a change needs that revision, the record of the founders is all that a node stores: older
 releases ignore it, and nothing that runs changes.
+
+A node's *disk* is the identity of its state directory. In its response, `running` is the
+fingerprint of its active file, and `pending` that of an edited file that it has restarted with. A
+gossiped record has `revision` 0 if its node's version has no revisions.
 """
 
 from __future__ import annotations
@@ -21,8 +25,8 @@ from twisted.internet.task import deferLater
 
 from flip.advice import CHECK_TCP
 from flip.config.build import layout
-from flip.consensus.acceptor import log_write_failure
-from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.consensus.acceptor import log_write_failure, new_request
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.paxos import Paxos
 from flip.consensus.proposer import Members
 from flip.consensus.revision import Revision, Values, encode, first
@@ -31,7 +35,7 @@ from flip.exclusive.lease import majority
 from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
-from flip.wire.messages import ConsensusRequest, ConsensusResponse, Record, RequestType
+from flip.wire.messages import ConsensusResponse, Record, RequestType
 
 PING_CHECKS = 20  # times that `diagnose` looks for an ack
 PING_PAUSE = 0.05  # seconds between them
@@ -44,9 +48,9 @@ _log = Logger()
 
 
 class _Sighting(NamedTuple):
-    """A peer's answer, or None, and the `_run` in which it was asked."""
+    """A peer's answer, or None, and its `_run_and_file` when it was asked."""
 
-    run: object
+    run_and_file: object
     answer: ConsensusResponse | None
 
 
@@ -74,7 +78,10 @@ class Founders:
 
     @property
     def disks(self) -> Mapping[str, str]:
-        """The storage identity of each founder; empty unless they are the present servers."""
+        """The storage identity of each founder; empty once there is a revision.
+
+        It is also empty if the configured servers are no longer exactly the founders.
+        """
         state = self._acceptor_store.state
         if state.number or state.founders.keys() != {member.id for member in self._roster}:
             return {}
@@ -84,9 +91,10 @@ class Founders:
     def has_outdated(self) -> bool:
         """True if the file has changed since the founding, and an absent founder may lack it."""
         disks = self.disks
-        founded = self._acceptor_store.state.founded
+        founding_file = self._acceptor_store.state.founded
         present = sum(map(self._roster.present, disks))
-        return len(disks) // 2 < present < len(disks) and founded != self._own().running
+        minority_absent = majority(len(disks)) <= present < len(disks)
+        return minority_absent and founding_file != self._own().running
 
     def tick(self) -> None:
         """Ask the peers that are due, including one whose last answer prevented the founding."""
@@ -96,8 +104,9 @@ class Founders:
         if all(map(self._roster.present, self._roster.others)):
             running = self._own().running
             for id, (_, answer) in self._sightings.items():
+                # An older version reports no file, so asking it again would not help.
                 if answer is None or answer.running not in ("", running):
-                    del self._sightings[id]
+                    del self._sightings[id]  # which makes it due
                     break
         self._survey()
 
@@ -107,11 +116,14 @@ class Founders:
             self._survey()
 
     def _is_due(self, id: str) -> bool:
+        """Return whether a present peer has yet to be asked in its current run and file."""
         if id == self._roster.me or id not in self._roster or not self._roster.present(id):
             return False
         record = self._roster[id].record
         sighting = self._sightings.get(id)
-        return record is not None and (sighting is None or sighting.run != _run(record))
+        return record is not None and (
+            sighting is None or sighting.run_and_file != _run_and_file(record)
+        )
 
     def _survey(self) -> None:
         self._asking = True
@@ -137,14 +149,18 @@ class Founders:
         if record.revision == 0 or (answer is not None and self._deviates(record, answer)):
             # The nodes are changed file by file, which a majority must not override.
             self._store(founders={}, founded="")
-        self._sightings[id] = _Sighting(_run(record), answer)
+        self._sightings[id] = _Sighting(_run_and_file(record), answer)
 
     def _deviates(self, record: Record, answer: ConsensusResponse) -> bool:
-        """Return whether a peer was given a different file, and did not merely lose its state."""
+        """Return whether a peer was given a different file, and did not merely lose its state.
+
+        It was if its file has a higher `config_version`, or if it still has its founding disk.
+        """
         own_answer = self._own()
         own_files = {own_answer.running, own_answer.pending} - {""}
         shares_file = answer.running in own_files or answer.pending in own_files
-        if answer.in_force or shares_file:
+        has_revision = answer.in_force > 0
+        if has_revision or shares_file:
             return False
         own_record = self._roster[self._roster.me].record
         outranks = own_record is not None and record.config_version > own_record.config_version
@@ -166,9 +182,11 @@ class Founders:
             ):
                 return
             disks[id] = answer.disk
+        # All run one file, so it no longer has to outrank any other.
         self._store(founders=disks, founded=own_answer.running, precedence=0)
 
     def _store(self, **fields: object) -> None:
+        """Write fields of the `AcceptorState` if they differ, unless there is a revision."""
         state = self._acceptor_store.state
         if not state.number and any(
             getattr(state, name) != value for name, value in fields.items()
@@ -176,7 +194,7 @@ class Founders:
             self._acceptor_store.write(**fields).addErrback(log_write_failure)
 
 
-def _run(record: Record) -> object:
+def _run_and_file(record: Record) -> object:
     """Return what changes in a peer's record when it restarts or reloads its own file."""
     return record.boot, record.revision, record.config_digest, record.config_version
 
@@ -201,23 +219,25 @@ async def first_revision(
     _require_revisions(roster)
     servers = [member.id for member in roster]
     answers = await paxos.poll(filter(roster.present, servers))
-    if paxos.committed:
+    if paxos.committed:  # any response may bring a revision, here and below
         return None
     disks = {id: answer.disk for id, answer in answers.items()}
-    asked = [id for id in disks if founders.get(id) == disks[id]]
-    if len(asked) >= majority(len(servers)):
+    reached_founders = [id for id in disks if founders.get(id) == disks[id]]
+    if len(reached_founders) >= majority(len(servers)):
+        asked = reached_founders
         revision = first(file, founders)
     else:
-        # A node that has lost its state is refused where the founders that it reaches would be.
-        reached = sum(answer.founded for answer in answers.values())
-        founded = bool(founders) or 0 < reached < majority(len(servers))
+        # A node that has lost its state knows no founders. If it reaches only a minority of them,
+        # it must get the same error as they would.
+        reporting = sum(answer.founded for answer in answers.values())
+        founded = bool(founders) or 0 < reporting < majority(len(servers))
         await _require_all(membership, file, disks, clock, founded=founded)
         asked = [*disks]
         members = disks
-        if len(asked) < majority(len(servers)):
+        if len(asked) < majority(len(servers)):  # the others are confirmed down, and stay members
             members = {id: founders.get(id, "") for id in servers} | disks
         revision = first(file, members)
-    question = ConsensusRequest(0, 0, RequestType.EXAMINE, 1, NO_BALLOT, encode(revision))
+    question = new_request(RequestType.EXAMINE, number=1, document=encode(revision))
     answers = await paxos.ask_each(asked, question)
     if paxos.committed:
         return None
@@ -242,13 +262,17 @@ def _require_no_complaints(answers: Mapping[str, ConsensusResponse]) -> None:
 def first_acceptors(
     revision: Revision, founders: Mapping[str, str], confirmed: Container[str]
 ) -> Members:
-    """Return who commits a first revision: a majority of the founders, or else all nodes."""
+    """Return who commits a first revision: a majority of the founders, or else all nodes.
+
+    :param confirmed: the nodes that an operator has confirmed down. If no majority is left without
+        them, all the others decide.
+    """
     members = revision.members
     needed = majority(len(revision.members))
     left = {id: disk for id, disk in members.items() if id not in confirmed}
     if len(left) < needed:
-        return Members(left, len(left), b"")
-    return Members(members, needed if members == founders else len(members), b"")
+        return Members(left, needed=len(left), base=b"")
+    return Members(members, needed=needed if members == founders else len(members), base=b"")
 
 
 async def _require_all(
@@ -280,8 +304,11 @@ async def _require_all(
             " permanently off from all files, and restart; without exclusive systems, 'flip"
             " confirm-down' is enough"
         )
-    rivals = founded and len({*roster.others} - roster.confirmed) >= majority(len(roster))
-    error = NoMajority if rivals else NoFirstRevision
+    # `NoFirstRevision` permits a local reload, which a revision of the others would override.
+    others_could_commit = founded and len({*roster.others} - roster.confirmed) >= majority(
+        len(roster)
+    )
+    error = NoMajority if others_could_commit else NoFirstRevision
     raise error("; ".join(reasons))
 
 

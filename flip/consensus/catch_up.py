@@ -8,19 +8,20 @@ from collections.abc import Callable, Sequence
 from twisted.python.failure import Failure
 
 from flip.alarms import Alarm, AlarmCode
+from flip.consensus.acceptor import new_request
 from flip.consensus.acceptor_set import AcceptorSet
-from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.applier import RevisionApplier
 from flip.consensus.proposer import ignore_no_response
 from flip.consensus.revision import Revision
 from flip.consensus.transfers import FailedTransfers
 from flip.errors import OwnKeyRevoked, SyncFailed
 from flip.membership.service import Membership
-from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
+from flip.wire.messages import ConsensusResponse, RequestType
 
 RETRY_TICKS = 16  # ticks between attempts to reach a node that is probably gone
 PEERS_PER_TICK = 2
-REJECTIONS = 2  # closed connections that lead to an inquiry
+REJECTIONS = 2  # closed connections after which this node asks whether the peer refuses it
 
 
 class RevisionCatchUp:
@@ -67,7 +68,7 @@ class RevisionCatchUp:
             self._look_for_revision()
         elif self._membership.has_quorum and self._has_vote(revision):
             self._offer(revision)
-        else:
+        else:  # this node may be the one that is behind, or must report its new storage
             self._exchange(self._membership.roster.others)
 
     def _has_vote(self, revision: Revision) -> bool:
@@ -82,7 +83,8 @@ class RevisionCatchUp:
         # Back off, or many nodes that start at once would keep each other from becoming ready.
         self._alone += 1
         is_power_of_two = self._alone.bit_count() == 1
-        if is_power_of_two or self._alone % RETRY_TICKS == RETRY_TICKS - 1:
+        is_periodic_retry = self._alone % RETRY_TICKS == RETRY_TICKS - 1
+        if is_power_of_two or is_periodic_retry:
             self._exchange(self._membership.roster.others)
 
     def _offer(self, revision: Revision) -> None:
@@ -91,7 +93,7 @@ class RevisionCatchUp:
         self._exchange([*self._acceptor_set.behind(servers), *self._acceptor_set.diverged()])
         # A node outside the membership may have continued as a cluster of its own.
         outside = [*revision.wanted]
-        if self._ticks % RETRY_TICKS == 1:
+        if self._ticks % RETRY_TICKS == 1:  # less often, because they are probably gone
             outside.extend(revision.lost)
         self._exchange([id for id in outside if id not in self._membership.roster])
 
@@ -121,8 +123,8 @@ class RevisionCatchUp:
         if ids:
             state = self._acceptor_store.state
             peer = self._rng.choice(ids)
-            question = ConsensusRequest(
-                0, 0, RequestType.TELL, state.number, NO_BALLOT, state.document, disk=state.disk
+            question = new_request(
+                RequestType.TELL, state.number, document=state.document, disk=state.disk
             )
             asked = self._membership.sync.ask(peer, question)
             if self._transfers is not None:
@@ -135,6 +137,7 @@ class RevisionCatchUp:
         self._met(peer)
 
     def _failed(self, failure: Failure, peer: str) -> None:
+        """Handle a failed exchange, which may show that the peer does not accept this node."""
         ignore_no_response(failure)
         me = self._acceptor_set.me
         roster = self._membership.roster
@@ -147,8 +150,8 @@ class RevisionCatchUp:
             self._applier.raise_alarm(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
             return
         self._resume(peer)
-        unknown = peer in roster and roster[peer].record is None
-        if failure.check(SyncFailed) and unknown and not self._has_peers():
+        never_heard = peer in roster and roster[peer].record is None
+        if failure.check(SyncFailed) and never_heard and not self._has_peers():
             self._rejections += 1
             if self._rejections >= REJECTIONS and not self._applier.retired:
                 self._membership.refusals.suspect(peer)

@@ -1,7 +1,8 @@
 """Decodes the claims of outdated peers with the data lists of this node's stored revisions.
 
-A peer whose claims cannot be decoded may hold anything, so nothing is acquired beside it (R2). If
-blocked TCP has kept it from fetching a revision, it cannot be asked for its lists either.
+Claims are bitmaps over a system's *data list*, its data points in order, and name that list only by
+its digest. A peer whose claims cannot be decoded may hold anything, so nothing is acquired beside
+it (R2). If blocked TCP has kept it from fetching a revision, it cannot be asked for its lists.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ class FormerLists:
     def _changed(self, change: Change) -> None:
         roster = self._roster
         record = change.record
-        if roster is None or record is None or not roster[change.member].missing:
+        if roster is None or record is None:
+            return
+        lacks_lists = roster[change.member].missing
+        if not lacks_lists:
             return
         # A record has the number plus one. The first revision has the file that all nodes ran.
         number = max(record.revision - 1, 1)
@@ -52,6 +56,7 @@ class FormerLists:
             )
 
     async def _supply(self, number: int) -> None:
+        """Give the roster a revision's lists, and have it decode the claims that needed them."""
         lists = await self._history.data_lists(number)
         if self._roster is not None and (waiting := self._roster.take_lists(lists)):
             self._roster.read_claims(waiting)

@@ -119,6 +119,7 @@ class RevisionHistory:
 
     def _summaries(self) -> list[dict[str, Any]]:
         stored = [*self._read()]
+        # With nothing stored, this first entry has no partner, and `zip` drops it.
         summaries = [["oldest revision stored on this node"]]
         summaries += [_changes(before, now) for (_, before), (_, now) in pairwise(stored)]
         return [

@@ -66,7 +66,10 @@ class HostAccess(Protocol):
         """Return the reason why this host cannot send to an address, if any."""
 
     def interfaces(self) -> Mapping[str, str | None] | None:
-        """Return each interface with the reason why it cannot carry addresses; None if unknown."""
+        """Return each interface with the reason why it cannot carry addresses, or None if it can.
+
+        :returns: None if the interfaces cannot be listed.
+        """
 
     def subnets(self, vips: Container[str]) -> Subnets | None:
         """Return the subnets that the host has besides those of `vips`; None if unknown."""
@@ -75,7 +78,11 @@ class HostAccess(Protocol):
         """Return the reason why this process may not manage addresses, if any."""
 
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
-        """Return why the kernel would reject addresses; see `flip.kernel.obstacles`."""
+        """Return why the kernel would reject addresses; see `flip.kernel.obstacles`.
+
+        :param puts: the addresses that would be added.
+        :param ours: the IP addresses that this node manages under its active configuration.
+        """
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
         """Return why the watchdog device, which is not opened, cannot protect fenced systems."""
@@ -132,7 +139,7 @@ class LocalHost:
     def route_error(self, ip: str) -> str | None:
         try:
             with _socket(ip, socket.SOCK_DGRAM) as probe:
-                probe.connect((ip, DISCARD))
+                probe.connect((ip, DISCARD))  # only looks up the route; nothing is sent
         except OSError as error:
             return str(error.strerror)
         return None

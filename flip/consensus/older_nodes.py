@@ -24,8 +24,8 @@ NO_ANSWERS: Answers = MappingProxyType({})
 def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Generation]:
     """Return the generation of each peer that has been heard of.
 
-    :param answers: the peers' own responses, which an older node has not truncated as it does the
-        records that it relays.
+    :param answers: the peers' direct responses. They supplement the records, because an older node
+        that relays a record drops the fields that it does not know, including the feature bits.
     """
     by_peer = {}
     for id in roster.others:
@@ -36,7 +36,7 @@ def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Gene
             by_peer[id] = (
                 Generation.ROLE_ANSWERS if features & ROLE_ANSWERS else Generation.SERVICES
             )
-        elif answer and answer.running:
+        elif answer and answer.running:  # `Generation.FIRST` does not send this field
             by_peer[id] = Generation.RESTARTS
         elif member.record is not None:
             restarts = member.record.restart != RestartState.UNSUPPORTED
@@ -64,8 +64,8 @@ def refusals(
 
     :param current: the peers that are known to support every setting.
     """
-    if not older_members(roster, max(Generation), answers):
-        return
+    if not older_members(roster, than=max(Generation), answers=answers):
+        return  # all peers run the newest generation
     for addition in introduced(before, after):
         older = [id for id in older_members(roster, addition.since, answers) if id not in current]
         running = [id for id in older if roster.present(id)]
@@ -94,13 +94,15 @@ def unseen(
 
 
 def outdated(roster: Roster, settings: Values) -> Iterator[tuple[str, str]]:
-    """Yield each running peer that does not support the active settings, with a message."""
-    older = (
-        (id, generation)
+    """Yield each running peer that does not support the active settings, with a message.
+
+    What is outdated here is the peer's release, not its configuration as in R7.
+    """
+    running = {
+        id: generation
         for id, generation in generations(roster).items()
-        if generation < max(Generation)
-    )
-    running = {id: generation for id, generation in older if roster.present(id)}
+        if generation < max(Generation) and roster.present(id)
+    }
     used = additions(settings) if running else []
     for id, generation in running.items():
         if lacking := [addition for addition in used if addition.since > generation]:

@@ -9,8 +9,8 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
-from flip.consensus.acceptor import Acceptor, RevisionFormat
-from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
+from flip.consensus.acceptor import Acceptor, RevisionFormat, new_request
+from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.proposer import Ask, Members, Proposer, ignore_no_response
 from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType
 
@@ -81,7 +81,8 @@ class Paxos:
     async def answer(self, sender: str, question: ConsensusRequest) -> ConsensusResponse:
         """Return this node's response to a request."""
         carries_revision = question.matter is RequestType.TELL and question.document
-        if question.number > self.committed + 1 and not carries_revision:
+        sender_is_ahead = question.number > self.committed + 1
+        if sender_is_ahead and not carries_revision:
             await Deferred.fromCoroutine(self.fetch(sender)).addErrback(ignore_no_response)
         if question.matter is RequestType.TELL:
             answer = self._acceptor.exchange_revision(question)
@@ -98,19 +99,23 @@ class Paxos:
 
     async def fetch(self, member: str) -> None:
         """Adopt a peer's committed revision if it is later than this node's."""
-        self.learn(await self._ask(member, self._poll()))
+        self.learn(await self._ask(member, self._poll_request()))
 
     async def poll(self, ids: Iterable[str]) -> dict[str, ConsensusResponse]:
         """Ask nodes for their state; see `ask_each`."""
-        return await self.ask_each([*ids], self._poll())
+        return await self.ask_each([*ids], self._poll_request())
 
-    def _poll(self) -> ConsensusRequest:
-        return ConsensusRequest(0, 0, RequestType.TELL, self.committed + 1, NO_BALLOT)
+    def _poll_request(self) -> ConsensusRequest:
+        """Return a request for the next revision; nodes that lack it answer with their state."""
+        return new_request(RequestType.TELL, self.committed + 1)
 
     async def ask_each(
         self, ids: list[str], question: ConsensusRequest
     ) -> dict[str, ConsensusResponse]:
-        """Send a request to several nodes, and return the responses by node ID."""
+        """Send a request to several nodes, and return the responses by node ID.
+
+        Silent nodes are left out. A later revision in any response is adopted first.
+        """
         answers: dict[str, ConsensusResponse] = {}
 
         def ask(id: str) -> Deferred[Any]:

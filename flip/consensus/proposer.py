@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from flip.consensus.acceptor import Acceptor, RevisionFormat
+from flip.consensus.acceptor import Acceptor, RevisionFormat, new_request
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorStore
 from flip.durations import backoff
 from flip.errors import FlipError
@@ -80,6 +80,7 @@ class _Proposed(NamedTuple):
 class Proposer:
     """Runs Paxos rounds.
 
+    :param boot: the ID of this run, which keeps its ballots distinct from those of earlier runs.
     :param ask: sends a request to any acceptor, including the local one.
     :param members: returns the acceptors of the revision that follows the given one.
     """
@@ -120,10 +121,13 @@ class Proposer:
             and self._acceptor_store.state.number == state.number
         ):
             return Decision(Outcome.DECIDED)
-        return await self.decide(lambda _: None)
+        return await self.decide(lambda _: None)  # only completes what may have been chosen
 
     async def decide(self, amend: Callable[[bytes], bytes | None]) -> Decision:
         """Commit the revision that `amend` derives from the committed one.
+
+        Rounds repeat for `LIMIT` seconds. Success is tested at the top of the loop, because
+        a different proposer may also have completed this node's value.
 
         :param amend: returns None if there is nothing to change. It may be called again with a
             later revision. Its exceptions propagate.
@@ -180,7 +184,7 @@ class Proposer:
         """Ask all acceptors; fire with the valid responses once a quorum agrees or all end."""
         number = self._acceptor_store.state.number + 1
         answers = dict[str, ConsensusResponse]()
-        question = ConsensusRequest(0, 0, matter, number, ballot, document)
+        question = new_request(matter, number, ballot=ballot, document=document)
         waiting = {*members.disks}
         done = Deferred[dict[str, ConsensusResponse]]()
 
@@ -190,7 +194,10 @@ class Proposer:
             self._errors.pop(id, None)
             if answer.complaints:
                 self._errors[id] = answer.complaints[0]
-            elif answer.disk == members.disks[id] and answer.in_force == number - 1:
+                return
+            has_vote = answer.disk == members.disks[id]  # new storage has forgotten its promises
+            at_same_revision = answer.in_force == number - 1
+            if has_vote and at_same_revision:
                 answers[id] = answer
 
         def ended(_: object, id: str) -> None:
@@ -208,6 +215,7 @@ class Proposer:
         return Ballot(self._highest, self._boot, self._me)
 
     def _pause(self, attempt: int) -> float:
+        """Return a random pause, so that competing proposers stop outbidding each other."""
         return self._rng.uniform(0.1, 1.0) * backoff(attempt, PAUSE, LONGEST_PAUSE)
 
 

@@ -1,4 +1,8 @@
-"""A revision of the cluster's configuration: the desired settings and the progress to them."""
+"""A revision of the cluster's configuration: the desired settings and the progress to them.
+
+A *file* is the JSON value of a configuration file, and a *document* an encoded revision. A `Fence`
+is a barrier between old and new leases, and is unrelated to a system's `fence` setting.
+"""
 
 from __future__ import annotations
 
@@ -137,7 +141,7 @@ class Revision(msgspec.Struct, frozen=True):
         }
         servers |= self.leaving
         settings["servers"] = servers
-        if servers.keys() != wanted.keys():
+        if servers.keys() != wanted.keys():  # servers are still joining or leaving
             settings = _restricted(settings)
             settings.pop("quorum", None)  # it is meant for the complete cluster
         return settings

@@ -7,6 +7,9 @@ change half done.
 `ConsensusService` wires the parts together, and looks for such a step once per `TICK`. A *document*
 is an encoded revision. A *forced reconfiguration* continues without a majority that is permanently
 lost; see docs/internals/consensus.md.
+
+*Base* has two meanings. That of a change is the document from which it derives its revision
+(`predecessor`). That of a reload is a version of the node's own file (`base`, `accept`).
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.alarms import Alarm
-from flip.consensus.acceptor import log_write_failure
+from flip.consensus.acceptor import log_write_failure, new_request
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
@@ -66,7 +69,7 @@ RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and rele
 FENCE_POLLS = 20  # per tick, while a fence leaves a resource without an owner
 FENCE_PAUSE = 0.05  # seconds between those polls
 
-Amend = Callable[[Revision, bytes], Revision | None]
+Amend = Callable[[Revision, bytes], Revision | None]  # see `ConsensusService.change`
 
 _log = Logger()
 
@@ -82,20 +85,22 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
     """
     if acceptor_set.restores_votes(now):  # a forced reconfiguration, which only needs committing
         return partial(after, now, document) if acceptor_set.is_deciding() else None
+    # Only the node that an applicant has contacted knows its storage, so any node proposes a join.
     for id, disk in acceptor_set.applicants().items():
         if id in now.wanted and now.members.get(id) != disk:
             return partial(with_member, now, document, id, disk)
     if acceptor_set.coordinator(now) != acceptor_set.me:
         return None  # one proposer is enough for the steps that every member can see
-    if (now.newcomers or not now.sealing) and acceptor_set.all_follow(now.wanted):
+    awaits_all_nodes = now.newcomers or not now.sealing  # to know a new member, or a new key
+    if awaits_all_nodes and acceptor_set.all_follow(now.wanted):
         return partial(with_shares if now.newcomers else with_new_seal, now, document)
-    if not _succeeded(now, acceptor_set):
+    if not _members_may_leave(now, acceptor_set):
         return None
-    empty = next(filter(acceptor_set.empty, now.leaving), None)
-    return None if empty is None else partial(without, now, document, empty)
+    released = next(filter(acceptor_set.empty, now.leaving), None)
+    return None if released is None else partial(without, now, document, released)
 
 
-def _succeeded(now: Revision, acceptor_set: AcceptorSet) -> bool:
+def _members_may_leave(now: Revision, acceptor_set: AcceptorSet) -> bool:
     """Return whether a majority of the desired members have joined and run this revision.
 
     No member leaves before that. Otherwise a file with wrong server names could leave a single node
@@ -123,7 +128,10 @@ class FenceWatch:
         self._unrenewable: dict[Fence, float] = {}  # since when the old leases cannot be renewed
 
     def expired(self, revision: Revision) -> list[Fence]:
-        """Return the fences whose old leases have all run out."""
+        """Return the fences whose old leases have all run out.
+
+        The time counts from the first call that finds a fence's leases unrenewable.
+        """
         now = self._now()
         self._unrenewable = {
             fence: self._unrenewable.get(fence, now)
@@ -140,6 +148,7 @@ class FenceWatch:
         answers = await self._poll(filter(self._acceptor_set.present, voters)) if voters else {}
 
         def prolonging(fence: Fence) -> int:
+            """Count the remaining voters that have not reported the end of the old grants."""
             done = {id for id, answer in answers.items() if answer.released >= fence.since}
             return sum(id in revision.members and id not in done for id in fence.voters)
 
@@ -196,15 +205,17 @@ class ConsensusService:
         self._membership = membership
         self._host = host
         self._warn = isolated(warn)
-        self._initial_members = Members({}, 0, b"")
-        self._document = acceptor_store.state.document
+        # The acceptors of the first revision; `found` sets them before it proposes that.
+        self._initial_members = Members({}, needed=0, base=b"")
+        self._document = acceptor_store.state.document  # to compare the next one with
         self.acceptor_set = acceptor_set = AcceptorSet(me, acceptor_store, membership.roster)
         self.discarded: str | None = None
         self.file_note: str | None = None
         self.key_note: str | None = None
         self._accepted: Ballot | None = None  # accepted but not committed at the last tick
         self._returned: set[str] = set()  # the lost nodes that have made contact again
-        self._fetching = self._stepping = False
+        self._fetching = False  # a fetch of a later revision is scheduled or running
+        self._stepping = False  # see `_begin`
         self._paxos = paxos = Paxos(
             me,
             boot,
@@ -226,9 +237,9 @@ class ConsensusService:
             membership,
             acceptor_set,
             applier,
-            paxos.learn,
-            self._met,
-            self.transfers,
+            learn=paxos.learn,
+            met=self._met,
+            transfers=self.transfers,
         )
         self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
         self.founders = Founders(acceptor_store, membership.roster, paxos.poll, self._own_answer)
@@ -237,9 +248,10 @@ class ConsensusService:
     def start(self) -> None:
         """Start answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = self._answer
+        # A record has the number plus one; 0 marks a version without revisions.
         self._membership.own.amend(revision=self.acceptor_set.active + 1)
         self._membership.roster.subscribe(self._heard)
-        self._loop.start(TICK * self._rng.uniform(0.8, 1.2), now=False)
+        self._loop.start(TICK * self._rng.uniform(0.8, 1.2), now=False)  # nodes tick out of step
         self._applier.start()
 
     def stop(self) -> None:
@@ -349,7 +361,7 @@ class ConsensusService:
     async def examine(self, revision: Revision) -> dict[str, ConsensusResponse]:
         """Ask every present member to check a revision against its host."""
         number = self.number + 1
-        question = ConsensusRequest(0, 0, RequestType.EXAMINE, number, NO_BALLOT, encode(revision))
+        question = new_request(RequestType.EXAMINE, number, document=encode(revision))
         present = filter(self.acceptor_set.present, revision.members)
         return await self._paxos.ask_each([*present], question)
 
@@ -362,7 +374,7 @@ class ConsensusService:
         """
         await self.found()
         decision = None
-        while decision is None:
+        while decision is None:  # start again if a different revision is committed first
             base = self.predecessor
             wanted = await self._acceptor_store.in_thread(partial(_amended, amend, base))
             if wanted is None:
@@ -412,7 +424,7 @@ class ConsensusService:
         founders = self.founders.disks
         confirmed = self._membership.roster.confirmed
         self._initial_members = first_acceptors(revision, founders, confirmed)
-        founded = self._initial_members.disks == founders
+        by_founders = self._initial_members.disks == founders
         decision = await self._paxos.decide(lambda state: None if state else encode(revision))
         if not self.number:
             decision = await self._explained(decision)
@@ -420,8 +432,9 @@ class ConsensusService:
             reasons = (
                 f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing
             )
-            # A first revision that may still be chosen would override a local reload.
-            final = decision.outcome is Outcome.UNCHANGED and not founded
+            # `NoFirstRevision` permits a local reload. A first revision would override that if it
+            # may still be chosen, or if the other founders can commit it.
+            final = decision.outcome is Outcome.UNCHANGED and not by_founders
             error = NoFirstRevision if final else CannotAgree
             raise error("; ".join(reasons) or "A concurrent change is in progress; try again.")
 
@@ -430,10 +443,14 @@ class ConsensusService:
         return self.acceptor_set.deciding(document) if document else self._initial_members
 
     def _own_answer(self) -> ConsensusResponse:
-        return self._host.annotate(ConsensusResponse(0, 0, self.state.disk, self.number, NO_BALLOT))
+        """Return what this node would answer to a poll."""
+        answer = ConsensusResponse(
+            incarnation=0, nonce=0, disk=self.state.disk, in_force=self.number, promised=NO_BALLOT
+        )
+        return self._host.annotate(answer)
 
     def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
-        if question.disk:
+        if question.disk:  # only the periodic exchanges of `RevisionCatchUp` have it
             self.acceptor_set.disks[sender] = question.disk
             self._met(sender)
         return Deferred.fromCoroutine(self._paxos.answer(sender, question))
@@ -444,8 +461,9 @@ class ConsensusService:
         That node may release its resources before any of its claims arrive here.
         """
         revision = self.revision
-        self._returned &= revision.lost.keys() if revision is not None else set()
-        if revision is not None and peer in revision.lost and peer not in self._returned:
+        lost = {} if revision is None else revision.lost
+        self._returned.intersection_update(lost)
+        if peer in lost and peer not in self._returned:
             self._returned.add(peer)
             self._clock.callLater(RELEASE_TIME, self._reannounce)
 
@@ -496,7 +514,7 @@ class ConsensusService:
             self._warn("diverged", self.discarded)
         self.acceptor_set.disks.clear()  # a node without a vote in this revision asks again
         self._applier.catch_up()
-        if decode(document).fenced:
+        if decode(document).fenced:  # resources are unserved, so do not wait for the next tick
             self._clock.callLater(FENCE_PAUSE, self._advance)
 
     def _tick(self) -> None:
@@ -506,12 +524,18 @@ class ConsensusService:
         self.founders.tick()
         if self.founders.has_outdated and self._membership.ready and not self._stepping:
             self._begin(self._protect_file())
+        self._complete_stalled_round()
+        self._advance()
+
+    def _complete_stalled_round(self) -> None:
+        """Complete a proposal that this node has accepted, if a tick has brought no decision.
+
+        It may be chosen, and the only node that knows this may be dead.
+        """
         before = self._accepted
         self._accepted = self._acceptor_store.state.accepted
         if before is not None and before == self._accepted and self._may_step():
-            # The proposal may be chosen, and the only node that knows it may be dead.
             self._begin(self._paxos.decide(lambda _: None))
-        self._advance()
 
     async def _protect_file(self) -> None:
         """Commit a file that the nodes were restarted with, so that it outranks an absent one's."""
@@ -539,6 +563,7 @@ class ConsensusService:
         revision = decode(base)
         lifted = await self._fences.ended(self._fences.expired(revision), revision)
         if self.acceptor_set.coordinator(revision) == self._me:
+            # Any member lifts an ended fence, but only one polls the owners for an early release.
             polls = FENCE_POLLS if revision.fenced else 1
             for _ in range(polls):
                 if not lifted:
@@ -561,6 +586,7 @@ class ConsensusService:
         deciding.addBoth(ended)
 
     async def _decide(self, base: bytes, step: Step) -> None:
+        """Propose a step, unless it has to wait; a later tick then finds it again."""
         wanted = await self._acceptor_store.in_thread(step)
         if not await self._applier.blockers(wanted):
             await self._propose(base, wanted)

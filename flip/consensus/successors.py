@@ -6,7 +6,8 @@ A *fence* keeps a resource exclusive while it moves to a different data point. L
 per system and data point, so a renamed, moved, regrouped or re-added resource would get a second
 lease beside the old one. The revision that takes a resource out of an exclusive data point
 therefore records a fence. Until a later revision lifts it, voters grant neither the old data point
-nor any that has gained the resource. docs/internals/leases.md has the argument.
+nor any that has gained the resource. docs/internals/leases.md has the argument. This is unrelated
+to a system's `fence` setting, which arms a watchdog device.
 """
 
 from __future__ import annotations
@@ -15,7 +16,6 @@ from collections.abc import Collection, Container, Iterable, Mapping
 from types import MappingProxyType
 from typing import Any
 
-import msgspec
 from msgspec.structs import replace
 
 from flip.allocation.preferences import PlacementPreferences
@@ -47,6 +47,7 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
     fences = [*before.fences]
     if lost:
         servers, systems = layout(before.cluster_settings())
+        # Only a data point that is still exclusive could be granted, and so has to be blocked.
         remaining = {(slot.system, slot.datum) for slot in new}
         for name in lost.keys() & systems.keys():
             fences.append(
@@ -61,7 +62,7 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
                     blocked=_points(
                         slot for slot in lost[name] if (slot.system, slot.datum) in remaining
                     ),
-                    prolonged=systems[name].fence is not None,
+                    prolonged=systems[name].fence is not None,  # a watchdog device (E13)
                 )
             )
     fences.sort(key=lambda fence: (fence.since, fence.system))
@@ -76,6 +77,7 @@ def _blocking(fence: Fence, gained: Iterable[ResourceSlot]) -> Fence:
 
 
 def _points(slots: Iterable[ResourceSlot]) -> tuple[tuple[str, str], ...]:
+    """Return the distinct pairs of system and data point, sorted."""
     return tuple(sorted({(slot.system, slot.datum) for slot in slots}))
 
 
@@ -85,24 +87,24 @@ def after(before: Revision, document: bytes, **changes: Any) -> Revision:
     :param document: the encoding of `before`.
     """
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
-    now = msgspec.structs.replace(before, number=before.number + 1, earlier=earlier, **changes)
+    now = replace(before, number=before.number + 1, earlier=earlier, **changes)
     if now.file is not before.file:
-        now = msgspec.structs.replace(now, withdrawn=_withdrawn(before, now))
-    return with_revoked(
-        msgspec.structs.replace(now, homes=default_owners_after(before, now)), before.keys
-    )
+        now = replace(now, withdrawn=_withdrawn(before, now))
+    now = replace(now, homes=default_owners_after(before, now))
+    return with_revoked(now, before.keys)
 
 
 def _withdrawn(before: Revision, now: Revision) -> dict[str, int]:
     """Return `Revision.withdrawn` after a change of the file; the oldest values are dropped."""
     values = before.withdrawn | dict.fromkeys(given_up(before.file, now.file), now.number)
-    return dict(sorted(values.items(), key=lambda entry: entry[1])[-WITHDRAWN:])
+    oldest_first = sorted(values, key=lambda value: values[value])
+    return {value: values[value] for value in oldest_first[-WITHDRAWN:]}
 
 
 def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
     """Record as revoked those of the `former` keys that a revision does not accept."""
     revoked = (*revision.revoked, *(key for key in former if key not in revision.keys))
-    return msgspec.structs.replace(revision, revoked=tuple(dict.fromkeys(revoked)))
+    return replace(revision, revoked=tuple(dict.fromkeys(revoked)))
 
 
 def forced_revision(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
@@ -110,14 +112,13 @@ def forced_revision(before: Revision, document: bytes, members: Mapping[str, str
 
     Its number is higher than any that the excluded nodes can reach if they are in fact alive.
     """
-    start = (before.number // ERA + 1) * ERA - 1
+    next_era = (before.number // ERA + 1) * ERA
+    start = next_era - 1  # so that its successor, which is what gets committed, begins the era
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
     servers = {**before.wanted, **before.leaving}
     excluded = (id for id in before.members if id not in members and id in servers)
     lost = before.lost | {id: (servers[id]["ip"], int(servers[id]["port"])) for id in excluded}
-    return msgspec.structs.replace(
-        before, number=start, members=dict(members), earlier=earlier, lost=lost
-    )
+    return replace(before, number=start, members=dict(members), earlier=earlier, lost=lost)
 
 
 def with_file(before: Revision, document: bytes, file: Values, move: bool = False) -> Revision:
@@ -129,9 +130,12 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
     check_whole(file)
     servers = file.get("servers", {})
     leaving = _leaving(before, servers)
+    # A removed server that is not a member has nothing to release, so it has left at once.
     gone = [id for id in before.wanted if id not in servers and id not in before.members]
-    left = (*(id for id in before.left if id not in {*gone, *servers}), *gone)[-REMEMBERED:]
+    left_earlier = [id for id in before.left if id not in {*gone, *servers}]
+    left = (*left_earlier, *gone)[-REMEMBERED:]
     files = (*before.files, file_digest(file))[-REMEMBERED:]
+    # Stop looking for an unlisted lost member once a different server has its address.
     reused = {(server.ip, server.port) for server in layout(file).servers.values()}
     lost = {
         id: address for id, address in before.lost.items() if id in servers or address not in reused
@@ -141,7 +145,7 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
     undoes_moves = files[-1] in files_before_latest_moves
     moves = before.moves + 1 if move or undoes_moves else 0
     now = after(before, document, moves=moves, **changes, **_key_rotation(before, file))
-    return msgspec.structs.replace(now, fences=fences_after(before, now))
+    return replace(now, fences=fences_after(before, now))
 
 
 def _leaving(before: Revision, servers: Container[str]) -> dict[str, dict[str, Any]]:
@@ -175,12 +179,17 @@ def _key_rotation(before: Revision, file: Values) -> dict[str, Any]:
     A new key is at first used only to decrypt, because a node that applies the revision a moment
     later could otherwise not read its peers' traffic.
     """
-    listed = msgspec.structs.replace(before, old_key="").keys
-    wanted = msgspec.structs.replace(before, file=dict(file), old_key="").keys
-    if wanted[0] != before.keys[0]:
-        return {"old_key": before.keys[0], "sealing": False}
-    removed = before.old_key in listed and before.old_key not in wanted
-    return {} if before.sealing and not removed else {"old_key": "", "sealing": True}
+    # Without `old_key`, these are just the keys that each file lists.
+    listed = replace(before, old_key="").keys
+    wanted = replace(before, file=dict(file), old_key="").keys
+    encrypting = before.keys[0]
+    if wanted[0] != encrypting:  # a rotation begins
+        return {"old_key": encrypting, "sealing": False}
+    rotation_undone = not before.sealing  # the file returns to the key that still encrypts
+    old_key_removed = before.old_key in listed and before.old_key not in wanted
+    if rotation_undone or old_key_removed:
+        return {"old_key": "", "sealing": True}
+    return {}
 
 
 def with_new_seal(before: Revision, document: bytes) -> Revision:
@@ -239,12 +248,12 @@ def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str,
             continue
         if _is_reordered(former, current, name):
             continue
-        old = before.homes.get(name) or _default_owners(former, before.members, name, {})
+        old = before.homes.get(name) or _default_owners(former, before.members, name, old={})
         counted = _counted_at_default(before, now, former, system, old)
-        assigned = _default_owners(
-            current, now.members.keys() - {*now.newcomers}, name, old, counted
-        )
-        if assigned != _default_owners(current, now.members, name, {}):
+        sharing = now.members.keys() - {*now.newcomers}
+        assigned = _default_owners(current, sharing, name, old, counted)
+        fresh = _default_owners(current, now.members, name, old={})
+        if assigned != fresh:
             owners[name] = assigned
     return owners
 
@@ -261,10 +270,11 @@ def _counted_at_default(
     sharing -= {*before.newcomers}
     is_move = now.moves > before.moves
     counted = {}
-    for id, point in system.special.items():
+    for id, point in system.special.items():  # the data points written as lists or objects
         former_point = former_system.special.get(id)
         same_preference = former_point is not None and former_point.prefer == point.prefer
-        if id in old and (is_move or (same_preference and point.prefer in sharing)):
+        already_applied = same_preference and point.prefer in sharing
+        if id in old and (is_move or already_applied):
             counted[id] = old[id]
     return counted
 
@@ -296,5 +306,6 @@ def _default_owners(
         return {}
     prefer = {id: point.prefer for id, point in system.special.items() if point.prefer in weights}
     prefer |= {id: owner for id, owner in counted.items() if id in prefer and owner in weights}
-    preferences = PlacementPreferences(weights if len({*weights.values()}) > 1 else {}, prefer)
+    weights_differ = len({*weights.values()}) > 1
+    preferences = PlacementPreferences(weights if weights_differ else {}, prefer)
     return assign_default_owners(system.data, [*weights], preferences, old)

@@ -33,6 +33,7 @@ class FailedTransfers:
 
     def _ended(self, result: object, peer: str) -> object:
         if not isinstance(result, Failure) or result.check(OwnKeyRevoked):
+            # A report of a revoked key has arrived intact, and has its own alarm.
             self._failures.pop(peer, None)
         elif self._is_needed(peer):
             error = result.value
@@ -56,7 +57,9 @@ class FailedTransfers:
         return f"cannot transfer the committed revision {reason}"
 
     def _is_needed(self, peer: str) -> bool:
+        """Return whether a present peer runs a different revision than the committed one."""
         acceptors = self._acceptor_set
-        if not (acceptors.present(peer) and acceptors.has_applied(peer, 0)):
-            return False  # absent, or a version without revisions
+        knows_revisions = acceptors.has_applied(peer, 0)  # true of every version that has them
+        if not (acceptors.present(peer) and knows_revisions):
+            return False
         return bool(acceptors.behind([peer])) or peer in acceptors.diverged()

@@ -40,6 +40,7 @@ def blockers(
         if len(former.voters) - len(missing) < majority(len(former.voters)):
             message = f"a majority of the current voters must be up ({', '.join(missing)} missing)"
             yield ValidationIssue(path, message)
+        # `kept` is how long a voter honours a grant: the lease, plus an allowance for clock drift.
         wait = since + kept(max(system.lease, former.lease)) - now
         if wait > 0:
             when = "once all nodes run the last change" if wait == math.inf else f"in {wait:.0f} s"
@@ -69,7 +70,8 @@ def _ends_grants(former: System, system: System | None) -> bool:
     """Return whether a change lets a resource be granted by other voters or under another name."""
     if system is None or system.voters != former.voters:
         return True
-    return not exclusive_slots({former.name: former}) <= exclusive_slots({system.name: system})
+    lost_slots = exclusive_slots({former.name: former}) - exclusive_slots({system.name: system})
+    return bool(lost_slots)
 
 
 def follows(id: str, config: Config, roster: Roster) -> bool:
