@@ -31,6 +31,7 @@ from flip.wire.messages import Record, Unservable
 
 SILENT = "did not answer"
 OBJECTING = "cannot use the configuration"
+_ALL_DATA: tuple[str, ...] = ()  # as the `data` of an `Impediment`: every data point of the system
 
 
 def forecast_of(change: Proposal, id: str) -> Forecast:
@@ -39,7 +40,8 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
     record = change.records.get(id)
     if answer is not None and (sent := answer.forecast) is not None:
         # Each side derives the systems from the same revision, unless their versions disagree.
-        unknown = Outlook(EligibilityState.FAILING, 0, SILENT, (), (Impediment(SILENT, (), False),))
+        not_working = Impediment(SILENT, _ALL_DATA, fails=False)
+        unknown = Outlook(EligibilityState.FAILING, reason=SILENT, obstacles=(not_working,))
         outlooks = dict.fromkeys(change.final.systems, unknown) | sent.outlooks
         return structs.replace(sent, outlooks=outlooks)
     before = _systems(change.before, id)
@@ -49,7 +51,9 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
     undrained = _undrained(record, before, after)
     for name, system in after.items():
         outlook = _gossiped(record, name)
-        unchanged = name in before and _terms(before[name]) == _terms(system)
+        unchanged = name in before and _without_placement(before[name]) == _without_placement(
+            system
+        )
         if answer is None and can_answer(record) and id not in change.vouching:
             outlook = _unable(outlook, SILENT, unchanged=unchanged)
         elif objects(change, id):
@@ -61,7 +65,11 @@ def forecast_of(change: Proposal, id: str) -> Forecast:
 
 
 def objects(change: Proposal, id: str) -> bool:
-    """Return whether a node has sent objections instead of a forecast."""
+    """Return whether a node has sent objections instead of a forecast.
+
+    A version that leaves `running` empty does not count: before the first revision, it objects to
+    any file but its own.
+    """
     answer = change.answers.get(id)
     return bool(answer and answer.forecast is None and answer.complaints and answer.running)
 
@@ -115,7 +123,7 @@ def _respelled(before: System, after: System) -> Iterator[str]:
                 yield datum
 
 
-def _terms(system: System) -> System:
+def _without_placement(system: System) -> System:
     """Return a system without the settings that concern only its placement."""
     return replace(system, homes={}, fenced=frozenset(), voters=(), order=())
 
@@ -131,12 +139,12 @@ def _gossiped(record: Record | None, system: str) -> Outlook:
 
 def _unable(outlook: Outlook, reason: str, *, unchanged: bool) -> Outlook:
     """Assume that a node acquires nothing, and keeps only what the change does not concern."""
-    acquiring = Impediment(reason, (), fails=True)
-    keeping = Impediment(reason, (), fails=False)
+    acquiring = Impediment(reason, _ALL_DATA, fails=True)
+    keeping = Impediment(reason, _ALL_DATA, fails=False)
     if unchanged:
         return structs.replace(outlook, obstacles=(acquiring,))
     state = max(outlook.state, EligibilityState.FAILING)
-    return Outlook(state, outlook.penalty, reason, (), (acquiring, keeping))
+    return Outlook(state, outlook.penalty, reason, obstacles=(acquiring, keeping))
 
 
 def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable]) -> Outlook:
@@ -159,4 +167,4 @@ def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable
 
 def can_answer(record: Record | None) -> bool:
     """Return whether a member's version takes part in reviews; true if it is unknown."""
-    return record is None or record.revision > 0
+    return record is None or record.revision > 0  # 0 marks a version without revisions

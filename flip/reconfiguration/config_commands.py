@@ -60,9 +60,10 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import RESTART_GRACE, ConsensusResponse, Record, Status
 
-IN_FORCE = "in force"
-NOT_ASKED = "not asked"
-OVERTAKEN = "overtaken"
+# The outcomes of a change, besides those of `Outcome`.
+IN_FORCE = "in force"  # the cluster has this configuration already
+NOT_ASKED = "not asked"  # a dry run
+OVERTAKEN = "overtaken"  # a different change was committed first
 ATTEMPTS = 10  # while concurrent changes keep invalidating the review
 KEY_WAIT = 30.0  # seconds for which `drop_key` waits for a rotation to complete
 KEY_POLL = 0.1  # seconds between its checks
@@ -133,11 +134,8 @@ class ConfigCommands:
         dry = request.get("dry") is True
         force = request.get("force") is True
         own_file = self._reloader.loaded.file
-        ignored = [
-            name
-            for name in OWN
-            if name in file and name not in ("id", "key_file") and file[name] != own_file.get(name)
-        ]
+        compared = [name for name in OWN if name in file and name not in ("id", "key_file")]
+        ignored = [name for name in compared if file[name] != own_file.get(name)]
         wanted = shared(file)
         submitted = self.submit(lambda _: wanted, request.get("seen"), dry=dry, force=force)
         return Deferred.fromCoroutine(submitted).addCallback(
@@ -157,7 +155,8 @@ class ConfigCommands:
     ) -> Answer:
         """Review and commit the file that `target` derives from the committed one; see `apply`.
 
-        :param move: see `with_file`.
+        :param seen: the digest of the file that the caller has seen committed; None accepts any.
+        :param move: whether `flip move` has made the file.
         :param vet: gets the result of the review, and raises an error to prevent the change.
         :param failback: is committed with a move, even if the file is unchanged.
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
@@ -167,7 +166,8 @@ class ConfigCommands:
         for _ in range(ATTEMPTS):
             current = self.predecessor()
             file, unchanged = await self._reloader.in_thread(self._resolve, target, current)
-            answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": current.files[-1]}
+            current_digest = current.files[-1]
+            answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": current_digest}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
             if unchanged and failback is None:
                 decision = await consensus.confirm()
@@ -175,8 +175,8 @@ class ConfigCommands:
                     return answer | self._decision_fields(decision)
                 if self.predecessor().file == current.file:
                     return answer | {"outcome": IN_FORCE, "revision": consensus.number}
-                continue
-            if seen not in (None, current.files[-1]):
+                continue  # the confirmation has brought a later revision
+            if seen not in (None, current_digest):
                 break
             answer |= (await self.review(file, current, move, failback)).answer
             vet(answer)
@@ -279,7 +279,15 @@ class ConfigCommands:
         held = _claims_of(roster, present)
         records = _records_of(roster, present)
         change = effects.Proposal(
-            before, after, final, held, present, answers, records, departed, vouching
+            before=before,
+            after=after,
+            final=final,
+            held=held,
+            present=present,
+            answers=answers,
+            records=records,
+            departed=departed,
+            vouching=vouching,
         )
         prediction = await in_thread(predict, change)
         vanished = roster.absent - roster.left - roster.confirmed
@@ -330,7 +338,8 @@ class ConfigCommands:
         """Return all reasons why a change needs to be forced, including the predicted `outages`."""
         consensus = self.consensus
         answers = change.answers
-        # Before the first revision, an older node objects to any file but its own.
+        # Before the first revision, an older node objects to any file but its own. Only such a node
+        # leaves `running` empty.
         considered = {
             id: answer for id, answer in answers.items() if answer.running or consensus.number
         }
@@ -375,7 +384,7 @@ class ConfigCommands:
                 return None
             return _successor(with_revoked(now, former_keys), document, file, move, failback)
 
-        decision = await self.consensus.change(amend, force=True)
+        decision = await self.consensus.change(amend, force=True)  # the hosts have examined it
         return None if stale else decision
 
     def plan(self, request: Mapping[str, Any]) -> Deferred[Answer]:
@@ -408,7 +417,14 @@ class ConfigCommands:
         answers = {id: answer for id, answer in responses.items() if answer.forecast is not None}
         held = _claims_of(roster, present)
         cluster = effects.Proposal(
-            config, config, config, held, present, answers, records, vouching=present
+            before=config,
+            after=config,
+            final=config,
+            held=held,
+            present=present,
+            answers=answers,
+            records=records,
+            vouching=present,
         )
         witnessed = [
             id for id in present if not server_view(parts, roster[id]).impairments.no_witness
@@ -457,10 +473,11 @@ class ConfigCommands:
         if dry:
             return {"outcome": NOT_ASKED, "revision": consensus.number, "away": away}
         if away and not force:
-            raise refusal([*effects.lockouts(reviewed, without_old_key(reviewed, b""), away)])
+            successor = without_old_key(reviewed, document=b"")  # never committed
+            raise refusal([*effects.lockouts(reviewed, successor, away)])
 
         def amend(now: Revision, document: bytes) -> Revision | None:
-            if now.keys == reviewed.keys[:1]:
+            if now.keys == reviewed.keys[:1]:  # a concurrent command has revoked the others
                 return None
             if now.keys != reviewed.keys:
                 raise CannotAgree("The key was changed again in the meantime.")

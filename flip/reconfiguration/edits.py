@@ -3,6 +3,7 @@
 The *base* is the version of this node's file whose edits the cluster has already committed. The
 file may be behind the cluster, so submitting all of it would undo changes made through other nodes.
 An edit *conflicts* if the cluster has changed the same value, or has withdrawn it since the base.
+A file without a "cluster" setting is that of an invitation, with which a new node joins.
 """
 
 from __future__ import annotations
@@ -89,6 +90,7 @@ class FileEdits:
                 if report:
                     raise PartlyReloaded(str(error)) from error
                 raise
+        # `commit` stores no base for an unedited file. Doing so here also clears `reloaded`.
         if not consensus.number or consensus.state.reloaded:
             await consensus.accept(wanted)
         return [*report, *(change for change in local_changes if change not in report)]
@@ -127,7 +129,7 @@ class FileEdits:
             if consensus.number == number:
                 raise
             answer = await self._submit(wanted, force)
-        _check(answer)
+        _require_committed(answer)
         await consensus.accept(wanted)
         for change in answer["changes"]:
             _log.info("committed from this node's file: {change}", change=change)
@@ -141,7 +143,8 @@ class FileEdits:
             # The base is looked up late, because learning a revision can invalidate it.
             state = self._consensus.state
             result = edited(base_of(state), wanted, committed, force, withdrawn_since_base(state))
-            if result is not wanted and result is not committed:
+            is_mixture = result is not wanted and result is not committed  # those two are valid
+            if is_mixture:
                 _check_combination(self._reloader.host, result)
             return result
 
@@ -220,11 +223,13 @@ def edited(
 ) -> Values:
     """Return the committed settings with the edits between `base` and `wanted`.
 
+    :param force: let the edits win conflicts, except with `withdrawn` values.
     :param withdrawn: the values that the cluster has given up since the base.
     :raises EditConflict: the cluster has changed the same values, or the base is unknown.
     """
+    # An invitation is no base for a complete file, nor the reverse.
     if base is not None and ("cluster" in base) == ("cluster" in wanted):
-        theirs = committed
+        theirs = committed  # the cluster's side of the merge
         removed = base["servers"].keys() - wanted["servers"].keys()
         if not removed.isdisjoint(committed["servers"]):
             # The file cannot remove references to a server that only the cluster has.
@@ -281,7 +286,7 @@ def _check_combination(host: HostAccess, merged: Values) -> None:
         raise EditConflict(message, places) from None
 
 
-def _check(answer: Answer) -> None:
+def _require_committed(answer: Answer) -> None:
     """Check the result of `ConfigCommands.submit`.
 
     :raises CannotAgree: the change is not known to be committed.

@@ -81,6 +81,7 @@ def untested(change: Proposal, name: str) -> list[str]:
     changed = former is None or checks != {*former.checks}
     nodes = []
     for id in change.staying(change.settled, name):
+        # To a node that is new to the system, every check is new.
         has_new_checks = changed if id in members else bool(checks)
         if has_new_checks and id in change.answers and change.answers[id].forecast is None:
             nodes.append(id)
@@ -96,7 +97,7 @@ def loses_quorum(change: Proposal) -> bool:
 
 def _has_quorum_under(config: Config, present: Collection[str]) -> bool:
     reached = sum(id in present for id in config.servers)
-    return has_quorum(config, reached, witnessed=True)
+    return has_quorum(config, reached, witnessed=True)  # assume that any witness answers
 
 
 def partitions(change: Proposal) -> Iterator[str]:
@@ -210,9 +211,9 @@ def _shared_addresses(config: Config) -> set[tuple[str, str]]:
 
 
 def unfenced(revision: Revision, answers: Mapping[str, ConsensusResponse]) -> Iterator[str]:
-    """Yield a reason for each node whose version would ignore a fence."""
+    """Yield a reason for each node whose version would ignore the revision's lease barriers."""
     for id, answer in answers.items():
-        if revision.fenced and not answer.running:
+        if revision.fenced and not answer.running:  # only such a version omits the field
             yield (
                 f"{id}: its flip version cannot keep a resource exclusive while it moves to a"
                 " different system or group; upgrade it first"
@@ -233,6 +234,8 @@ def stragglers(running: Iterable[str], answered: Collection[str], voters: int) -
     """Yield the reason why `running` nodes may miss the change, and so acquire nothing (R7).
 
     If most voters are silent, the commit itself fails, with a diagnosis for each of them.
+
+    :param voters: the number of members that vote on the change.
     """
     silent = [id for id in running if id not in answered]
     if silent and len(answered) >= majority(voters):

@@ -52,7 +52,7 @@ def preview_failures(
         witness = any(id in witnessed for id in survivors)
         reached = len(survivors) + confirmed
         can_act = has_quorum(config, reached, witnessed=witness, confirmed=confirmed)
-        if len(survivors) < len(cluster.present):
+        if len(survivors) < len(cluster.present):  # a takeover needs a failure verdict too
             can_act = can_act and can_vote_down(config, len(survivors), witnessed=witness)
         cluster = cluster._replace(present=survivors)
         placements = {
@@ -83,4 +83,4 @@ def _without_quorum(cluster: Proposal, system: System) -> PredictedPlacement:
             holders = cluster.holders(system.name, datum)
             owners[datum] = tuple(id for id in holders if id in cluster.present)
     unserved = {datum: NO_QUORUM for datum in system.data if not owners.get(datum)}
-    return PredictedPlacement(owners, frozenset(), True, unserved)
+    return PredictedPlacement(owners, transient_moves=frozenset(), certain=True, unserved=unserved)

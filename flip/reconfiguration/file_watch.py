@@ -4,6 +4,10 @@ The *base* is the version of the file whose edits are committed (see `edits.py`)
 *requested* once a start or a reload has asked for it; an alarm then lasts until it is in effect. A
 file that is merely behind the cluster gets only a note in the status. Before the first revision
 there is nothing committed to compare with, so the node compares its file with those of its peers.
+
+A file is *pending* if the node has started with it, but still runs the settings from before its
+edits; `Reload.pending` is then its fingerprint, and otherwise empty. The file of an *invitation*
+has no "cluster" setting, only what a new node needs to join.
 """
 
 from __future__ import annotations
@@ -64,7 +68,7 @@ class FileWatch:
         self._requested = False  # a start or reload has asked for a file that is not in effect
         self._locked_out = False  # whether the file's key would not let the node rejoin
         self._reason = ""  # why the last attempt failed
-        self._retry_at = 0.0
+        self._retry_at = 0.0  # the earliest time for the next attempt
         self._compared: tuple[object, Comparison] | None = None  # the last inputs, and the result
         self._replaced = ""  # the fingerprint of the file before a local reload
         self._unreloaded: list[str] = []  # the peers that may still run that file
@@ -85,9 +89,9 @@ class FileWatch:
         consensus = self._consensus
         file = shared(loaded.file)
         base = consensus.base
-        if loaded.invalid is not None:
+        if loaded.invalid is not None:  # the node runs the revision, and has ignored its file
             self._requested = True
-        elif not consensus.number:
+        elif not consensus.number:  # it runs its file, or the previous one if that was edited
             if base != loaded.shared:
                 consensus.accept(loaded.shared)
             self._requested = file != loaded.shared
@@ -127,7 +131,8 @@ class FileWatch:
             self._reason = summary(error)
             self._schedule(0)
             raise
-        if not self._consensus.number and self._reloader.fingerprint != before:
+        applied_locally = not self._consensus.number and self._reloader.fingerprint != before
+        if applied_locally:
             self._replaced = before
             self._unreloaded = [*self._node.parts.membership.roster.others]
         self._settle()
@@ -177,6 +182,7 @@ class FileWatch:
         """
         revision = self._consensus.revision
         path = self._reloader.host.path
+        # The node would encrypt with the first key that the file lists.
         if revision is None or key_file.listed(file["key"])[0] in revision.keys:
             self._report_key()
         elif key_file.SETTING in file:
@@ -202,25 +208,28 @@ class FileWatch:
         """Advance the base if the file's edits are committed; return whether to check again."""
         consensus = self._consensus
         loaded = self._reloader.loaded
-        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, "file")
+        # `_compare_with_peers` may have raised it before the first revision.
+        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, subject="file")
         await self._accept_invitation(loaded)
         file = await self._reloader.read()
         self._check_key(file)
         comparison = await self._compare(file)
-        started_with_it = file == loaded.file
+        is_loaded = file == loaded.file  # it has not changed since the last start or reload
         if not comparison.outstanding and not comparison.is_base:
             # This node's revision may be outdated until it has heard from a quorum.
             if not self._knows_latest_revision():
                 self._schedule(PAUSE)
                 return True
-            unloaded = b"" if started_with_it else encode(shared(loaded.file))
-            await consensus.accept(shared(file), reloaded=consensus.state.reloaded or unloaded)
+            # If the base moves without a reload, remember what was loaded, so that the next reload
+            # can tell whether the cluster has undone an edit since. An earlier such record stays.
+            last_loaded = b"" if is_loaded else encode(shared(loaded.file))
+            await consensus.accept(shared(file), reloaded=consensus.state.reloaded or last_loaded)
         # Without a base, the file of an earlier revision is taken to be merely outdated.
         if not comparison.outstanding or (comparison.is_earlier and not self._reason):
             return self._report_committed(file, loaded.file, comparison.behind)
-        if self._requested or (started_with_it and not consensus.has_base):
+        if self._requested or (is_loaded and not consensus.has_base):
             self._alarm(f"has edits that are not committed ({few(comparison.outstanding, LISTED)})")
-            if started_with_it and self._is_due() and await self._all_restarted(file):
+            if is_loaded and self._is_due() and await self._all_restarted(file):
                 await self._attempt(shared(file))
         return True
 
@@ -246,9 +255,13 @@ class FileWatch:
         """Compare a file with the base and the revision, unless none of them has changed."""
         state = self._consensus.state
         inputs = file, state.base, state.document
-        if self._compared is None or self._compared[0] != inputs:
-            self._compared = inputs, await self._reloader.in_thread(compare, shared(file), state)
-        return self._compared[1]
+        if self._compared is not None:
+            last_inputs, last_comparison = self._compared
+            if last_inputs == inputs:
+                return last_comparison
+        comparison: Comparison = await self._reloader.in_thread(compare, shared(file), state)
+        self._compared = inputs, comparison
+        return comparison
 
     async def _compare_with_peers(self) -> bool:
         """Before the first revision, compare with the peers; return whether to check again."""
@@ -264,7 +277,7 @@ class FileWatch:
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
-        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, "file")
+        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, subject="file")
         return self._requested or bool(self._unreloaded)
 
     async def _resolve_restart(self) -> None:
@@ -273,8 +286,9 @@ class FileWatch:
         roster = self._node.parts.membership.roster
         peers = roster.others
         present = [*filter(self._consensus.acceptor_set.present, peers)]
+        # No poll is needed if gossip already shows a peer to wait for.
         answers = {} if self._not_restarted() else await self._consensus.poll(present)
-        if self._consensus.number:
+        if self._consensus.number:  # the poll has brought a revision
             return
         differing = {
             id: answer for id, answer in answers.items() if answer.pending != reloader.pending
@@ -291,14 +305,16 @@ class FileWatch:
             self._alarm("has edits that are not committed")
         else:
             file = shared(reloader.loaded.file)
-            if any(map(self._consensus.acceptor_set.present, {*present} - answers.keys())):
-                # The review of a silent peer cannot ask this node either.
+            silent = {*present} - answers.keys()
+            if any(map(self._consensus.acceptor_set.present, silent)):
+                # That peer cannot ask this node to review the file either, so gossip the result.
                 self._approved = await self._config_commands.suits_host(file)
                 self._publish()
-            together = not differing and len(answers) == len(peers)
-            await self._attempt(file, locally=not together)
+            all_restarted = not differing and len(answers) == len(peers)
+            await self._attempt(file, locally=not all_restarted)
 
     def _not_restarted(self) -> list[str]:
+        """Return the peers that, according to gossip, have yet to restart with the pending file."""
         reloader = self._reloader
         return not_restarted(self._node.parts.membership, reloader.fingerprint, reloader.pending)
 
@@ -334,7 +350,12 @@ class FileWatch:
         return True
 
     async def _attempt(self, file: Values, *, locally: bool = False) -> None:
-        """Commit the startup file, or apply it locally if no first revision is possible."""
+        """Commit the startup file, or apply it locally if no first revision is possible.
+
+        A failure is only noted, for the alarm and for a retry.
+
+        :param locally: do not try to commit it.
+        """
         reloader = self._reloader
         consensus = self._consensus
         try:
@@ -347,7 +368,8 @@ class FileWatch:
                     locally = True
             if locally:
                 parts = self._node.parts
-                if parts.membership.has_quorum or parts.reconciler.ownership.held:
+                may_serve = parts.membership.has_quorum or parts.reconciler.ownership.held
+                if may_serve:  # otherwise the file can cause no outage here
                     await self._edits.review_local(file)
                 await reloader.take(reloader.loaded.file, restarting=True)
                 if consensus.number:  # a revision arrived meanwhile, and takes precedence

@@ -4,6 +4,15 @@ Each host that is asked to review a change calls `foresee`. That inspects the ho
 tries the health checks that have no result yet, and combines both with the node's history. The
 `Forecast` has an `Outlook` for each system: the eligibility that the node would gossip, and the
 obstacles to acquiring data points. The reviewing node runs the placement on them (`prediction.py`).
+
+The forecast must match what the node then does (law L2), so it mirrors the live eligibility rules.
+A change to one of these needs the same change here:
+
+- `_exclusions` mirrors the parts that call `Eligibility.add`, and names each of them.
+- `_advertised` mirrors `Eligibility.declare` in `reconciler/eligibility.py`.
+- `_failback_health` mirrors the `OwnHealth` that `reconciler/failback.py` gives its state machine.
+
+A *host setting* is a setting or a missing route that keeps a host's VIPs from answering.
 """
 
 from __future__ import annotations
@@ -36,6 +45,7 @@ from flip.reconfiguration.inspection import (
     detected_systems,
     interface_faults,
     new_unit_hazards,
+    survey_units,
     untried_checks,
     with_units,
 )
@@ -46,7 +56,8 @@ from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Unservable
 
 PROBE_LIMIT = 7.0  # seconds; the whole exchange with the reviewer must end within 10
-NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)
+NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)  # apply to every system
+_ALL_DATA: tuple[str, ...] = ()  # as the `data` of an `Impediment`: every data point of the system
 
 
 class _FailedCheck(NamedTuple):
@@ -55,15 +66,27 @@ class _FailedCheck(NamedTuple):
     timed_out: bool = False
 
 
+class _Health(NamedTuple):
+    """A node's standing in a system, apart from drains, failback and host settings."""
+
+    state: EligibilityState
+    penalty: int
+    reason: str  # for `state`
+
+
 FailedChecks = Mapping[tuple[str, Check], _FailedCheck]  # by system and check
 
 
 class Findings(NamedTuple):
     """The state of the host, compared with the active and the new configuration.
 
-    :ivar outdated: see `Forecast`, as for `subnets`.
+    :ivar faults_before: the faults under the active configuration; `faults` under the new one.
+    :ivar outdated: by system, the data points that the node releases because their settings change.
+    :ivar links: the result of `HostAccess.interfaces`; None if no check needs it.
+    :ivar subnets: the attached subnets that contain the node's address, if a system has routes.
     :ivar unreleasable: the systems whose `down` program is gone, and would have no replacement.
-    :ivar address_error: see `HostAccess`, as for `watchdog_problems`.
+    :ivar address_error: why this process may not manage addresses, if it needs to.
+    :ivar watchdog_problems: by system, why the watchdog device cannot protect it.
     :ivar hazards: the new warnings about units, each with its system.
     """
 
@@ -89,7 +112,8 @@ async def foresee(
     """Return what a host could not serve under a configuration, and its whole forecast.
 
     :param in_thread: runs a function in a thread.
-    :param prober: makes the health checks of the new configuration.
+    :param prober: makes the health checks of the new configuration; without it, none is run.
+    :returns: the `Unservable` reports, which are all that older reviewers read, and the forecast.
     """
     before = parts.config
     after = loaded.config
@@ -99,15 +123,16 @@ async def foresee(
         Unservable(fault.system, fault.interface, fault.reason) for fault in findings.faults
     ]
     for name in after.me.systems:
-        decisive = [
-            check
-            for check in untried_checks(before, after.systems[name])
-            if (failure := failed.get((name, check)))
-            and check.demotion(timed_out=failure.timed_out) is None
-        ]
+        untried = untried_checks(before, after.systems[name])
+        decisive = [check for check in untried if _disqualifies(check, failed.get((name, check)))]
         if decisive:
             unservable.append(Unservable(name, "", f"the new {decisive[0].title} fails"))
     return tuple(unservable), _Forecaster(parts, loaded, findings, failed).forecast()
+
+
+def _disqualifies(check: Check, failure: _FailedCheck | None) -> bool:
+    """Return whether a check fails, and makes the node ineligible instead of adding a penalty."""
+    return failure is not None and check.demotion(timed_out=failure.timed_out) is None
 
 
 def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
@@ -127,7 +152,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         address_error=host.address_error() if uses_provider else None,
         subnets=() if subnets is None else tuple(subnets.around(after.me.ip)),
         unreleasable=_unreleasable(host, before, after),
-        units=host.units(with_units(after), True) if with_units(after) else Survey(),
+        units=survey_units(host, with_units(after)),
         hazards=new_unit_hazards(host, before, after),
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
@@ -162,7 +187,10 @@ def _released(
 
 
 def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[str]:
-    """Return the converted exclusive systems without `down`; a watchdog runs only programs."""
+    """Return the exclusive systems that change from hooks to the provider, and lack `down` here.
+
+    The lease watchdog releases what the hooks have acquired, and it can only run programs.
+    """
     converted = [
         name
         for name in before.me.systems
@@ -216,12 +244,14 @@ def _present_results(
     former = parts.config.systems.get(system.name)
     paused = any(origin in parts.reconciler.pauses for origin in origins)
     frozen = parts.health.inherited(system, origins) if paused else {}
-    results = {_probe(former, check): result for check, result in parts.health.results(system.name)}
+    results = {
+        _result_key(former, check): result for check, result in parts.health.results(system.name)
+    }
     for check in system.checks:
         if check in frozen and check.pausable:
             yield check, frozen[check]
         else:
-            yield check, results.get(_probe(system, check))
+            yield check, results.get(_result_key(system, check))
 
 
 def _failed_probe(failure: Failure, check: Check) -> _FailedCheck:
@@ -233,8 +263,11 @@ def _failed_probe(failure: Failure, check: Check) -> _FailedCheck:
     return _FailedCheck(error.details, is_unanswered(check, error), timed_out)
 
 
-def _probe(system: System | None, check: Check) -> object:
-    """Return what decides the result of a check. A program also receives the system's config."""
+def _result_key(system: System | None, check: Check) -> object:
+    """Return a key that is equal for two checks if they have the same result.
+
+    Their schedule does not matter. A program also receives the system's config, so that does.
+    """
     config = sorted(map(repr, system.config.items())) if system and check.kind == "run" else ()
     return check.unscheduled, *config
 
@@ -242,7 +275,8 @@ def _probe(system: System | None, check: Check) -> object:
 def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str]:
     """Return the data points whose `alive` has failed, unless a change removes the likely cause.
 
-    That is a member of the group or, for the provider, anything that determines the addresses.
+    The likely cause is the failed member of a group or, for the provider, anything that determines
+    the addresses.
     """
     before = reconciler.system
     failed_members = reconciler.durations.failed.get(reconciler.hooks["alive"], {})
@@ -254,11 +288,12 @@ def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str
             return True  # a service runs once, whatever the members
         if after.provider is not None:
             return carries_over(acquisition(before, datum), acquisition(after, datum))
-        return {*failed_members.get(datum, before.points[datum].members)} <= {
-            *after.points[datum].members
-        }
+        suspects = failed_members.get(datum, before.points[datum].members)
+        return {*suspects} <= {*after.points[datum].members}
 
-    return [*filter(recurs, reconciler.failing_starts() or sorted(failed_members))]
+    # If none is failing at the moment, use the hook's record of earlier failures.
+    failed = reconciler.failing_starts() or sorted(failed_members)
+    return [*filter(recurs, failed)]
 
 
 def _advertised(
@@ -270,6 +305,14 @@ def _advertised(
     if has_host_setting:
         return max(state, ExclusionCause.SETTING.advertised), penalty + setting_penalty(state)
     return state, penalty
+
+
+def _failback_health(health: _Health, *, has_host_setting: bool) -> tuple[EligibilityState, int]:
+    """Return the state and penalty by which failback judges the node itself.
+
+    Unlike in `_advertised`, a host setting leaves the state alone and adds a fixed penalty.
+    """
+    return health.state, health.penalty + (SETTING_PENALTY if has_host_setting else 0)
 
 
 def _same_fault(first: InterfaceFault, second: InterfaceFault) -> bool:
@@ -306,29 +349,30 @@ class _Forecaster:
         failback = self._reconciler.failback
         drained = failback.drains.foresee(self._systems)
         undrained = failback.drains.escapes(self._systems)
-        excluded = set(filter(self._stays_excluded, health))
+        with_host_setting = set(filter(self._host_setting_lasts, health))
         if self._parts.addresses is not None:
-            excluded |= self._parts.addresses.without_route(self._systems)
+            with_host_setting |= self._parts.addresses.without_route(self._systems)
         rankings = {
-            name: (state, penalty + SETTING_PENALTY if name in excluded else penalty)
-            for name, (state, penalty, _) in health.items()
+            name: _failback_health(health[name], has_host_setting=name in with_host_setting)
+            for name in health
         }
         incumbents = failback.foresee(self._systems, rankings)
         outlooks = {}
         for name, (state, penalty, reason) in health.items():
             system = self._systems[name]
             advertised_state, advertised_penalty = _advertised(
-                state, penalty, drained=name in drained, has_host_setting=name in excluded
+                state, penalty, drained=name in drained, has_host_setting=name in with_host_setting
             )
+            fails_back = failback.is_ended_by(self._config, name)  # by `flip move`
             outlooks[name] = Outlook(
-                advertised_state,
-                advertised_penalty,
-                reason,
-                () if failback.is_ended_by(self._config, name) else tuple(sorted(incumbents[name])),
-                (*self._interface_obstacles(name), *self._hook_obstacles(system)),
-                self._run_times(system),
-                undrained.get(name, ()),
-                tuple(self._warnings(system)),
+                state=advertised_state,
+                penalty=advertised_penalty,
+                reason=reason,
+                incumbents=() if fails_back else tuple(sorted(incumbents[name])),
+                obstacles=(*self._interface_obstacles(name), *self._hook_obstacles(system)),
+                run_times=self._run_times(system),
+                undrained=undrained.get(name, ()),
+                warnings=tuple(self._warnings(system)),
             )
         for name, system in self._config.systems.items():
             if name not in outlooks and (times := self._run_times(system)):
@@ -338,6 +382,7 @@ class _Forecaster:
         return Forecast(outlooks, self._findings.outdated, dormant, stuck, self._findings.subnets)
 
     def _warnings(self, system: System) -> Iterator[str]:
+        """Yield the new hazards of a system's units and, if it changes, of its role check."""
         yield from (text for name, text in self._findings.hazards if name == system.name)
         check = system.role_check
         if check is None or system == self._parts.config.systems.get(system.name):
@@ -355,7 +400,7 @@ class _Forecaster:
                 ' "standby"'
             )
 
-    def _stays_excluded(self, name: str) -> bool:
+    def _host_setting_lasts(self, name: str) -> bool:
         """Return whether the host setting that excludes this node still matters afterwards."""
         reason = self._reconciler.eligibility.exclusions.get(
             Exclusion(name, ExclusionCause.SETTING)
@@ -364,8 +409,8 @@ class _Forecaster:
             (fault.system, fault.reason) == (name, reason) for fault in self._findings.faults
         )
 
-    def _health(self, system: System) -> tuple[EligibilityState, int, str]:
-        """Return the state and the penalty for a system apart from drains and failback, and why."""
+    def _health(self, system: System) -> _Health:
+        """Return the worst state among a system's exclusions, and the sum of its penalties."""
         exclusions = list(self._exclusions(system))
         cause, reason = max(exclusions, key=_state_of, default=(None, ""))
         penalty = sum(
@@ -373,36 +418,41 @@ class _Forecaster:
             for check in system.checks
             if (failure := self._failed.get((system.name, check)))
         )
-        return EligibilityState.FIT if cause is None else cause.state, penalty, reason
+        state = EligibilityState.FIT if cause is None else cause.state
+        return _Health(state, penalty, reason)
 
     def _exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
-        """Yield each cause that would make this node ineligible for a system, with its message."""
+        """Yield each cause that would make this node ineligible for a system, with its message.
+
+        The comments name the module that imposes the cause on a running node.
+        """
         name = system.name
         for fault in self._findings.faults:
-            if fault.system == name and fault.excludes:
+            if fault.system == name and fault.excludes:  # addresses/links.py
                 yield ExclusionCause.LINK, fault.reason
         yield from self._check_exclusions(system)
-        for problem in self._missing.get(name, ()):
+        for problem in self._missing.get(name, ()):  # `MissingPrograms` in reload.py
             yield ExclusionCause.PROGRAM, str(problem)
+        # reconciler/fence_supervisor.py
         if system.fence is not None and (watchdog_problem := self._watchdog_problem(system)):
             yield (
                 ExclusionCause.NO_WATCHDOG,
                 f"{ExclusionCause.NO_WATCHDOG.message}: {watchdog_problem}",
             )
-        if excludes(self._findings.units, system, self._reconciler):
+        if excludes(self._findings.units, system, self._reconciler):  # monitoring/unit_watch.py
             yield ExclusionCause.UNITS, self._findings.units.faults_of(system)[0].message
-        if system.provider is not None and self._findings.address_error:
+        if system.provider is not None and self._findings.address_error:  # addresses/service.py
             yield ExclusionCause.KERNEL, self._findings.address_error
         for exclusion, text in self._reconciler.eligibility.exclusions.items():
             if self._lasts(exclusion.cause, exclusion.system, system):
                 yield exclusion.cause, text
 
     def _check_exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
-        """Yield the exclusions that follow from health checks and from the role check."""
+        """Yield the exclusions that checks/check.py and reconciler/roles.py would impose."""
         name = system.name
         for check in system.checks:
             failure = self._failed.get((name, check))
-            if failure is not None and check.demotion(timed_out=failure.timed_out) is None:
+            if failure is not None and _disqualifies(check, failure):
                 details = f": {failure.reason}" if failure.reason else ""
                 yield self._cause(name, check, failure), f"the {check.title} fails{details}"
             if check.role and (barred := self._reconciler.roles.foresee(self._config, name)):
@@ -416,12 +466,16 @@ class _Forecaster:
         return ExclusionCause.NO_ANSWER if keeps else ExclusionCause.STANDBY
 
     def _watchdog_problem(self, system: System) -> str | None:
+        """Return why no watchdog device could protect a system, as the host or the guard shows."""
         fencing = None if self._parts.guard is None else self._parts.guard.fencing
         foreseen = fencing.foresee(self._config.watchdog_device, system.lease) if fencing else None
         return self._findings.watchdog_problems.get(system.name) or foreseen
 
     def _lasts(self, cause: ExclusionCause, former: str, system: System) -> bool:
-        """Return whether an exclusion from the system `former` applies to one after the change."""
+        """Return whether an exclusion from the system `former` applies to one after the change.
+
+        The causes that are not named here are forecast separately, such as drains and checks.
+        """
         if cause is ExclusionCause.KERNEL:
             return system.provider is not None
         if cause is ExclusionCause.UNGUARDED:
@@ -440,33 +494,40 @@ class _Forecaster:
             existing = (
                 earlier for earlier in self._findings.faults_before if _same_fault(earlier, fault)
             )
-            unaffected = {datum for earlier in existing for datum in earlier.data} & self._held(
-                name
-            )
-            unaffected.difference_update(self._findings.outdated.get(name, ()))
-            if data := tuple(datum for datum in fault.data if datum not in unaffected):
-                # A VIP that is kept without a detectable interface would not survive a restart.
-                yield from (Impediment(fault.reason, data, fails) for fails in {False, fault.fails})
+            already_affected = {datum for earlier in existing for datum in earlier.data}
+            kept = self._held(name).difference(self._findings.outdated.get(name, ()))
+            tolerated = already_affected & kept
+            if data := tuple(datum for datum in fault.data if datum not in tolerated):
+                # The first kind also applies to what the node keeps, unlike the second. A VIP that
+                # is kept without a detectable interface would not survive a restart.
+                yield Impediment(fault.reason, data, fails=False)
+                if fault.fails:
+                    yield Impediment(fault.reason, data, fails=True)
 
     def _hook_obstacles(self, system: System) -> Iterator[Impediment]:
         """Yield the reasons to expect that `alive` fails; a program that has failed will again."""
         for cause, reason in self._exclusions(system):
             if cause in (ExclusionCause.KERNEL, ExclusionCause.UNGUARDED):
-                yield Impediment(reason, (), fails=True)
+                yield Impediment(reason, _ALL_DATA, fails=True)
         if not all(self._hooks[system.name][event].runnable for event in ("alive", "down")):
-            yield Impediment(ExclusionCause.PROGRAM.message, (), fails=True)
+            yield Impediment(ExclusionCause.PROGRAM.message, _ALL_DATA, fails=True)
         for name, reconciler in self._reconciler.systems.items():
+            # A failure says nothing if an interface explains it, or if the program is replaced.
             explained = any(fault.system == name for fault in self._findings.faults_before)
             alive = self._hooks[system.name]["alive"]
             if explained or reconciler.hooks["alive"].recorded != alive.recorded:
                 continue
             failing = _recurring_failures(reconciler, system)
             if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
-                data = () if not self._held(name) else tuple(failing)
+                # If the node holds nothing, the hook has not shown that it works for the others.
+                data = tuple(failing) if self._held(name) else _ALL_DATA
                 yield Impediment("its resources fail to start", data, fails=True, presumed=True)
 
     def _run_times(self, system: System) -> dict[str, dict[str, float]]:
-        """Return the known run times of a changed system's hooks, under whichever name they ran."""
+        """Return the known run times of a changed system's hooks, under whichever name they ran.
+
+        :returns: seconds, by event and data point.
+        """
         if not system.has_timed_hooks or system == self._parts.config.systems.get(system.name):
             return {}
         times = {}
@@ -474,9 +535,11 @@ class _Forecaster:
             by_member: dict[str, float] = {}
             hook = self._hooks.get(system.name, {}).get(event)
             for reconciler in self._reconciler.systems.values():
-                same = hook is not None and hook.recorded == reconciler.hooks[event].recorded
-                if same or getattr(reconciler.system, event) == getattr(system, event):
-                    by_member |= reconciler.durations.known(reconciler.hooks[event], event)
+                running_hook = reconciler.hooks[event]
+                same_program = hook is not None and hook.recorded == running_hook.recorded
+                same_setting = getattr(reconciler.system, event) == getattr(system, event)
+                if same_program or same_setting:
+                    by_member |= reconciler.durations.known(running_hook, event)
             if by_member:
                 least = min(by_member.values())  # for resources that the hook has not seen here
                 times[event] = {

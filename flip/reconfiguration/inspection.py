@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
@@ -21,7 +21,7 @@ from flip.kernel.interface import AddAddress
 from flip.reconciler.acquisitions import as_json
 from flip.units.findings import Survey
 
-ADDRESS_HOOK = "ip_up"
+ADDRESS_HOOK = "ip_up"  # the bundled `alive` hook that adds addresses
 UNDETECTED = "/"  # stands for an interface that is not known; no real one has this name
 MISSING = "does not exist"
 DOWN = "is down"  # a result of `HostAccess.interfaces`
@@ -54,6 +54,7 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
         return
     was = before.bind or old.ip
     will_be = after.bind or new.ip
+    # A test would then fail on the socket that this node still has open.
     collides_with_itself = new.port == old.port and (was == will_be or before.bind != after.bind)
     error = None if collides_with_itself else host.bind_error(will_be, new.port)
     if error is not None:
@@ -69,7 +70,9 @@ def unreachable_bind(config: Config, has_address: Callable[[str], bool]) -> str 
     bind = ip_address(config.bind or config.me.ip)
     if bind.is_unspecified or bind == advertised:
         return None
-    if has_address(config.me.ip) or (bind.is_loopback and not advertised.is_loopback):  # else, NAT
+    # Unless the host has the advertised address, NAT may forward it, but not to a loopback address.
+    only_loopback = bind.is_loopback and not advertised.is_loopback
+    if has_address(config.me.ip) or only_loopback:
         return f"peers send to {advertised}, so they could not reach this node on {bind}"
     return None
 
@@ -90,6 +93,12 @@ def with_units(config: Config) -> list[System]:
     return [config.systems[name] for name in config.me.systems if config.systems[name].units]
 
 
+def survey_units(host: HostAccess, systems: Sequence[System]) -> Survey:
+    """Survey the units of some systems, including this process's permissions for them."""
+    with_permissions = True
+    return host.units(systems, with_permissions) if systems else Survey()
+
+
 def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]:
     """Return why this host cannot run the units that a change gives to its node."""
     # An existing problem has its alarm, and must not block unrelated changes.
@@ -99,7 +108,7 @@ def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]
         for system in with_units(after)
         if (units := tuple(unit for unit in system.units if unit not in existing))
     ]
-    survey = host.units(added, True) if added else Survey()
+    survey = survey_units(host, added)
     return [
         str(ValidationIssue(("cluster", "system", system.name, "units"), str(fault)).problem)
         for system in added
@@ -108,17 +117,25 @@ def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]
 
 
 def unsafe_fences(host: HostAccess, before: Config, after: Config) -> list[ValidationIssue]:
-    """Return the new or changed fences whose lease is too short for this host's device."""
+    """Return the new or changed leases that are too short for this host's watchdog device.
+
+    They are those of systems with the `fence` setting; a revision's lease barriers are unrelated.
+    """
     short = host.short_leases(after) if after.fenced_leases else {}
     if not short:
         return []
     # An existing problem has its alarm, and must not block unrelated changes.
     existing = before.fenced_leases if before.watchdog_device == after.watchdog_device else {}
     origins = system_origins(before.systems, after.systems)
+
+    def is_unchanged(name: str) -> bool:
+        former_leases = [existing.get(former) for former in (name, *origins[name])]
+        return after.fenced_leases[name] in former_leases
+
     return [
         ValidationIssue(("cluster", "system", name, "lease"), f"too short, because {reason}")
         for name, reason in short.items()
-        if after.fenced_leases[name] not in map(existing.get, (name, *origins[name]))
+        if not is_unchanged(name)
     ]
 
 
@@ -195,12 +212,13 @@ def rejections(
     former = (before.systems[name] for name in before.me.systems)
     ours = {addition.address.ip for system in former for _, addition in _additions(system)}
     reasons = host.obstacles([addition for _, _, addition in additions], ours)
-    grouped: dict[tuple[str, str, str], dict[str, None]] = {}
+    grouped: dict[tuple[str, str, str], dict[str, None]] = {}  # ordered sets of data points
     for name, datum, addition in additions:
         if reason := reasons.get(addition.address):
             interface = interface_of(after.systems[name].points[datum].config)
             grouped.setdefault((name, interface, reason), {})[datum] = None
-    yield from (InterfaceFault(*key, tuple(data), fails=True) for key, data in grouped.items())
+    for (name, interface, reason), data in grouped.items():
+        yield InterfaceFault(name, interface, reason, tuple(data), fails=True)
 
 
 def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
@@ -210,9 +228,10 @@ def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
     for point in system.points.values():
         config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
         if not system.provider:
-            config["virtual_mac"] = False
+            config["virtual_mac"] = False  # only the provider implements it
         with suppress(HookFailed):  # the data of the bundled hook are not validated
-            additions = assignment(point.members, as_json(config)).additions(None, None, None)
+            addresses = assignment(point.members, as_json(config))
+            additions = addresses.additions(valid=None, by=None, anchor=None)
             yield from ((point.id, addition) for addition in additions)
 
 

@@ -46,6 +46,7 @@ from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
 CONFLICT_GRACE = 5.0  # seconds for the target to probe again, and to report that a conflict is over
+# The states of a move that `progress` reports.
 SERVED = "served"
 MOVING = "moving"
 FAILED = "failed"
@@ -110,7 +111,7 @@ class MoveCommand:
             )
             answer = await self._changes.submit(
                 lambda _, file=move.file: file,  # type: ignore[misc]
-                current.files[-1],
+                seen=current.files[-1],
                 dry=dry,
                 move=True,
                 vet=partial(self._vet, selection, target, eligible, failback),
@@ -119,6 +120,7 @@ class MoveCommand:
             if answer["outcome"] != OVERTAKEN:
                 break
         roles = self._node.parts.reconciler.roles
+        # With a role check, the placement follows the primary, so the move must appoint it (R11).
         if selection.system in roles.states and answer["outcome"] in (*COMMITTED, NOT_ASKED):
             answer["doubts"] = [
                 *answer.get("doubts", ()),
@@ -151,12 +153,13 @@ class MoveCommand:
         failback: ManualFailback | None,
         review: Answer,
     ) -> None:
-        """Refuse a move that the hosts' review does not bear out."""
-        present = (
-            self._candidates(selection, target),
-            _failback(self._node.parts, selection.system, target),
-        )
-        if present != (eligible, failback):
+        """Refuse a move that the hosts' review does not bear out.
+
+        :param eligible: the candidates for which the edit was computed, as was `failback`.
+        """
+        eligible_now = self._candidates(selection, target)
+        failback_now = _failback(self._node.parts, selection.system, target)
+        if eligible_now != eligible or failback_now != failback:
             raise CannotMove("The eligible nodes have just changed; run the command again.")
         if review["refusals"]:
             raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
@@ -189,13 +192,14 @@ class MoveCommand:
         selection = Selection(_text(request, "system"), tuple(data))
         node = self._node.parts
         target = _text(request, "target")
+        # Without `waited`, a response of any age counts.
         since = node.clock.seconds() - waited if "waited" in request else -math.inf
         state, text = progress(node, selection, target, revision, waited, since)
         system = node.config.systems.get(selection.system)
         return {
             "state": state,
             "text": text,
-            "steps": _handover(node, selection, target, -math.inf).steps,
+            "steps": _handover(node, selection, target, since=-math.inf).steps,
             "allowance": 0.0 if system is None else step_allowance(system),
         }
 
@@ -227,7 +231,8 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
     member = node.membership.roster[target]
     states = view.eligibility_states(system)
     absence = server_view(node, member).absence
-    if (absence and not begun) or target not in states or member.record is None:
+    absent_before_move = absence and not begun
+    if absent_before_move or target not in states or member.record is None:
         wait = "Wait until 'flip status' shows it as alive and active"
         return f"{prefix} it {absence or 'is down'}. {wait}."
     if not begun and target in view.ranks.behind():

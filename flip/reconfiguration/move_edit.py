@@ -58,6 +58,7 @@ def select(
         for system in systems.values()
         for id in _matches(system, name)
     ]
+    # With `within`, a data point takes precedence over a system of the same name.
     if name in systems and not (within and matches):
         matches.append(Selection(name, systems[name].data))
     if not matches and name in nodes:
@@ -74,7 +75,7 @@ def select(
             f"{shown(name)} is ambiguous ({'; '.join(meanings)}). Give the ID of one data point"
             " and --system, or the name of a failover system and --system."
         )
-    _check_unit(systems[matches[0].system], matches[0].data)
+    _require_movable(systems[matches[0].system], matches[0].data)
     return matches[0]
 
 
@@ -92,7 +93,7 @@ def _matches(system: System, name: str) -> Iterator[str]:
     return (slot.datum for slot in slots(system) if slot.resource == resource)
 
 
-def _check_unit(system: System, data: tuple[str, ...]) -> None:
+def _require_movable(system: System, data: tuple[str, ...]) -> None:
     """Raise `CannotMove` unless exactly these data points of a system can move together."""
     name = system.name
     if system.type not in ONE_OWNER:
@@ -145,9 +146,11 @@ def edit(
     wanted = owners(before, name, eligible) | moved
     pinned = dict[str, str]()
     homes = owners(before, name)
+    # The data points that are not on their default owner, which are those that could shift.
     displaced = {
         id: owner for id, owner in wanted.items() if homes[id] != owner and id not in moved
     }
+    # A pin changes the load, and may shift further data points, so repeat until none does.
     for attempt in count():
         file = _preferring(now.file, name, moved | pinned)
         after = placement(config, with_file(now, encode(now), file, move=True), name)
@@ -155,7 +158,7 @@ def edit(
         pins = {datum: id for datum, id in wanted.items() if placed.get(datum) != id}
         if not pins:
             break
-        if pins.keys() <= {*moved, *pinned}:
+        if pins.keys() <= {*moved, *pinned}:  # their `prefer` has no effect
             raise CannotMove("The servers of the system are changing; run the command again.")
         if attempt >= SINGLY:
             pinned |= displaced

@@ -44,7 +44,8 @@ from flip.wire.roles import Term, role_report
 ORDERS = 32  # intermediate states to examine; with more, any node may get any data point
 
 Owners = Mapping[str, tuple[str, ...]]  # by data point
-SlowHooks = dict[tuple[str, str], dict[str, str]]  # descriptions, by event and node, and data point
+# For each pair of event and node: by data point, a description of the timeout.
+SlowHooks = dict[tuple[str, str], dict[str, str]]
 
 
 class NodeHealth(NamedTuple):
@@ -87,9 +88,11 @@ def predict_placement(
     """Return what becomes of a system of the final configuration."""
     if name in change.settled.systems:
         return _Predictor(change, forecasts, name).predict()
+    # None of its servers has joined yet.
     reason = _listed(_absences(change, name))
+    unserved = dict.fromkeys(change.final.systems[name].data, reason)
     return PredictedPlacement(
-        {}, frozenset(), True, dict.fromkeys(change.final.systems[name].data, reason)
+        owners={}, transient_moves=frozenset(), certain=True, unserved=unserved
     )
 
 
@@ -154,6 +157,7 @@ class _Predictor:
         ids = change.staying(change.settled, name)
         self._outlooks = {id: forecasts[id].outlooks[name] for id in ids}
         self._slow = slow_hooks(change, forecasts, name)
+        # By node: the data points that it releases anyway, because their settings change.
         outdated = {id: {*forecasts[id].outdated.get(name, ())} for id in ids}
         # The holders that release a data point only if the placement moves it.
         self._kept = {
@@ -210,6 +214,7 @@ class _Predictor:
         acquired = self._acquired(owners)
         unserved = self._unserved(owners, health)
         if self._candidates(health).way is PlacementMode.STAY:
+            # No node is healthy, so a data point stays wherever an interim placement has left it.
             vacated = self._place(health, vacant={datum for datum, _ in transient_moves})
             unserved = dict(self._stranded([*interim, vacated])) | unserved
         if self._system.exclusive and self._slow and unserved:
@@ -270,9 +275,9 @@ class _Predictor:
         owners = self._kept if holds else {}
         return PredictedPlacement(
             owners,
-            frozenset(),
-            True,
-            {datum: reason for datum in system.data if not owners.get(datum)},
+            transient_moves=frozenset(),
+            certain=True,
+            unserved={datum: reason for datum in system.data if not owners.get(datum)},
         )
 
     def _final_health(self) -> dict[str, NodeHealth]:
@@ -296,11 +301,11 @@ class _Predictor:
         options = []  # for each node, the health values that its peers may see
         for id, final in settled.items():
             states = {final, self._gossiped(id)}
-            if id not in before.servers_of(name) and self._system.checks:
+            if id not in before.servers_of(name) and self._system.checks:  # no result yet
                 states.add(NodeHealth(EligibilityState.UNKNOWN, 0))
             options.append(states)
         combinations = math.prod(map(len, options))
-        if combinations > ORDERS:
+        if combinations > ORDERS:  # too many to try, so give everything to each node in turn
             yield from (dict.fromkeys(self._system.data, (id,)) for id in settled)
         elif combinations > 1 and any(self._kept.values()):
             for combination in product(*options):

@@ -88,6 +88,7 @@ def _releases(
     change: Proposal, forecasts: Forecasts, placements: Mapping[str, PredictedPlacement], held: Plan
 ) -> Iterator[PredictedRelease]:
     """Yield each data point that a present holder would release, even if only in passing."""
+    # Computed only if there is a release, because it visits every resource.
     owners = cache(partial(_owners_by_resource, change, placements))
     for name, by_owner in held.items():
         placement = placements.get(name)
@@ -96,18 +97,23 @@ def _releases(
             replaced = {*forecasts[id].outdated.get(name, ())}
             for datum in data:
                 if datum in replaced or placement is None:
-                    certain = True
+                    certain = True  # its settings change, or its system is removed
                 elif id not in placement.owners.get(datum, ()):
                     certain = placement.certain
                 elif (datum, id) in placement.transient_moves:
                     certain = False
                 else:
-                    continue
+                    continue  # the node keeps it throughout
                 members = points[datum].members
                 config = points[datum].config
                 resources = [linked_resource(member, config) for member in members]
                 yield PredictedRelease(
-                    name, datum, members, id, _outcome(id, resources, owners), certain
+                    name,
+                    datum,
+                    members,
+                    node=id,
+                    then=_outcome(id, resources, owners),
+                    certain=certain,
                 )
 
 
@@ -141,14 +147,16 @@ def _outages(
     served = {*_served(change, forecasts)}
     owners = _owners_by_resource(change, placements)
     ownerless = {resource for resource, _ in served if not owners.get(resource)}
-    grouped: dict[tuple[str, str], dict[str, None]] = {}
+    grouped: dict[tuple[str, str], dict[str, None]] = {}  # data points, by system and reason
     for name, system in change.final.systems.items():
         unserved = placements[name].unserved
         if not unserved:
             continue
-        for resource, _, datum in linked_slots(system):
-            if datum in unserved and (resource in ownerless or (resource, name) in served):
-                grouped.setdefault((name, unserved[datum]), {})[datum] = None
+        for slot in linked_slots(system):
+            # It is lost altogether, or to this system, although a different one may serve it too.
+            is_loss = slot.resource in ownerless or (slot.resource, name) in served
+            if slot.datum in unserved and is_loss:
+                grouped.setdefault((name, unserved[slot.datum]), {})[slot.datum] = None
     for (name, reason), data in grouped.items():
         yield f"{name}: no node could serve {few([*data], LISTED)} ({reason})"
 
@@ -161,13 +169,13 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
         states = [eligibility_state(change.records.get(id), name) for id in staying]
         able = any(state < EligibilityState.FAILING for state in states)
         able = able and not missing_voters(change, system)
-        for resource, _, datum in linked_slots(system):
-            claims = change.held.get((name, datum), {})
-            working = {id for id in staying if datum not in dormant[id]}
+        for slot in linked_slots(system):
+            claims = change.held.get((name, slot.datum), {})
+            working = {id for id in staying if slot.datum not in dormant[id]}
             held = any(claims.get(id) is Phase.HELD for id in working)
             about_to_be_held = able and len(working) == len(staying)
             if held or about_to_be_held:
-                yield resource, name
+                yield slot.resource, name
 
 
 def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) -> Iterator[str]:

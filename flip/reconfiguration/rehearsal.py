@@ -31,10 +31,13 @@ from flip.process.preflight import listener, wait_until_thawed
 from flip.programs.hooks import search_hooks
 from flip.reconfiguration.inspection import unreachable_bind
 
+_UNKNOWN_PID = 0  # from `listener`, on a system that does not tell who listens
+
 
 def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
     """Open what a start opens. The process must exit afterwards, which closes it again.
 
+    :param running: the node that is about to restart, if this is the rehearsal of a restart.
     :raises FlipError: the start would fail, or would lose the state of the running node.
     """
     _import_modules(config)
@@ -44,8 +47,9 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
         _refuse_takeover(Path(running.state_dir), config.state_dir)
     _listen(config, reactor, running)
     control = config.control
-    if running is not None and listener(control) in (running.pid, 0):
-        # The name is not longer, so that it passes the same limit.
+    if running is not None and listener(control) in (running.pid, _UNKNOWN_PID):
+        # The running node has the socket, so try a hidden one beside it. Its name is no longer than
+        # the real one, because the length of a socket's path is limited.
         control = control.with_name(f".{os.getpid()}"[: max(2, len(control.name))])
     ControlService(reactor, control, {}).startService()
     control.unlink()
@@ -114,10 +118,11 @@ def _listen(config: Config, reactor: Any, running: Predecessor | None) -> None:
     except CannotListen as error:
         cause = getattr(error.__cause__, "socketError", None)
         in_use = getattr(cause, "errno", None) == errno.EADDRINUSE
-        if not (in_use and running and running.frees(config.bind or config.me.ip, config.me.port)):
+        address = config.bind or config.me.ip
+        if not (in_use and running and running.frees(address, config.me.port)):
             raise
-    edited = running and config.bind and not running.listens_on(config.bind, config.me.port)
-    if edited and (reason := unreachable_bind(config, is_local)):
+    bind_is_new = running and config.bind and not running.listens_on(config.bind, config.me.port)
+    if bind_is_new and (reason := unreachable_bind(config, is_local)):
         raise CannotRestart(f"bind: {reason}.")
 
 
@@ -138,6 +143,6 @@ def _wait_for_disks(running: Predecessor) -> None:
 
     That includes the log, because `exec` waits for a thread that is stuck in a write.
     """
-    runtime = directories(os.environ, os.geteuid())[:1]
+    runtime = directories(os.environ, os.geteuid())[:1]  # where the node registers, if anywhere
     for path in (*running.written_files(), *_twistd_files(running), *runtime):
         wait_until_thawed(path)

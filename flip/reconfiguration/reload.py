@@ -73,7 +73,8 @@ class Reload:
     :ivar in_thread: runs a function in a thread.
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration that is under review.
-    :ivar pending: see `ConsensusResponse.pending`.
+    :ivar pending: the fingerprint of the file with which the node has started, while its edits are
+        not in effect; otherwise empty. `FileWatch` maintains it.
     """
 
     def __init__(
@@ -93,8 +94,9 @@ class Reload:
         self._switch = switch
         self._prober = prober
         self._valid: Document | None = None  # the last one that `read` has validated
-        self._staged: Values | None = None
-        self._fingerprint: tuple[Values | None, str] = None, ""
+        self._staged: Values | None = None  # see `staging`
+        self._fingerprinted: Values | None = None  # the settings that `_fingerprint` belongs to
+        self._fingerprint = ""
         self._observers: list[Callable[[], object]] = []
         self._program_observers: list[Callable[[], object]] = []
         self._lock = DeferredLock()
@@ -144,9 +146,10 @@ class Reload:
     @property
     def fingerprint(self) -> str:
         """The fingerprint of `shared`."""
-        if self._fingerprint[0] is not self.shared:
-            self._fingerprint = self.shared, fingerprint(self.shared)
-        return self._fingerprint[1]
+        if self._fingerprinted is not self.shared:
+            self._fingerprint = fingerprint(self.shared)
+            self._fingerprinted = self.shared
+        return self._fingerprint
 
     def on_followed(self, observer: Callable[[], object]) -> None:
         """Call `observer` after each revision that this node has applied."""
@@ -164,6 +167,7 @@ class Reload:
         revision = self._revision
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
         # Without its journal a node does not know what it held before the start.
+        # It then has to wait until any such lease has expired.
         aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
         prolongs = parts.lease_server.voter.outgoing(parts.clock.seconds())
         return aware and not prolongs and not parts.reconciler.holds_outdated
@@ -204,7 +208,9 @@ class Reload:
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters or resources of exclusive systems cannot change yet."""
-        return tuple(str(issue.problem) for issue in self._voters(await self.view(revision)))
+        return tuple(
+            str(issue.problem) for issue in self._lease_blockers(await self.view(revision))
+        )
 
     async def follow(self, revision: Revision) -> None:
         """Apply a revision, then notify the observers; see `Configurable.follow`."""
@@ -300,6 +306,7 @@ class Reload:
         before = self.loaded.config.config_version
         if file.get("config_version", 0) > before:
             return 0
+        # The versions from `ABOVE_FILES` on belong to revisions, which no file may outrank.
         versions = (member.record.config_version for member in roster if member.record is not None)
         return max((version for version in versions if version < ABOVE_FILES), default=before) + 1
 
@@ -335,15 +342,14 @@ class Reload:
         problems = [*own_obstacles(before, after)]
         is_local_change = not after.revision and not after.joining  # no consensus has checked it
         if is_local_change and not restarting:
-            problems = [*obstacles(before, after), *self._blockers(after)]
+            problems = [*obstacles(before, after), *self._blockers(after)]  # includes the above
             problems += moved_exclusive(before, after)
         if is_local_change:
             roster = self._node.parts.membership.roster
             problems += older_nodes.refusals(roster, self.shared, loaded.shared)
         witness = after.witness.addresses if after.witness else ()
-        if after.servers.keys() == before.servers.keys() and (
-            reason := witness_obstacle(self._node.parts, witness, after.quorum)
-        ):
+        same_servers = after.servers.keys() == before.servers.keys()
+        if same_servers and (reason := witness_obstacle(self._node.parts, witness, after.quorum)):
             problems.append(ValidationIssue(("witness",), reason))
         if after.bind != before.bind and (
             reason := await self.in_thread(unreachable_bind, after, self.host.has_address)
@@ -372,7 +378,7 @@ class Reload:
         if differs:
             await self._switch(loaded)
         self.loaded = loaded
-        self._fingerprint = None, ""  # or it would keep the previous settings in memory
+        self._fingerprinted = None  # or it would keep the previous settings in memory
         if differs or loaded.missing != before.missing:
             call_each(self._program_observers)
         if not differs:
@@ -400,7 +406,7 @@ class Reload:
                 yield ValidationIssue(("servers",), message)
         if not counts_otherwise(before, after):
             return
-        third = [id for id in membership.roster.others if self._follows(id, after) is False]
+        third = [id for id in membership.roster.others if self._runs_neither(id, after)]
         if third:
             message = (
                 f"{', '.join(third)} runs a third configuration: finish the previous change on all"
@@ -408,9 +414,9 @@ class Reload:
             )
             yield ValidationIssue(("servers",), message)
         if not any(follows(id, after, membership.roster) for id in membership.roster.others):
-            yield from self._voters(after)  # unless a peer has already applied the change
+            yield from self._lease_blockers(after)  # unless a peer has already applied the change
 
-    def _voters(self, after: Config) -> Iterator[ValidationIssue]:
+    def _lease_blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why the leases or voters of exclusive systems cannot change yet."""
         parts = self._node.parts
         yield from self._longer_leases(after)
@@ -427,16 +433,13 @@ class Reload:
         voter = parts.lease_server.voter
         return longer_leases(self.loaded.config, after, voter, parts.clock.seconds())
 
-    def _follows(self, id: str, after: Config) -> bool | None:
-        """Return whether a member runs the current configuration or the new one.
-
-        :returns: None if the member is absent or its record is unknown.
-        """
+    def _runs_neither(self, id: str, after: Config) -> bool:
+        """Return whether a present member runs neither the active configuration nor the new one."""
         roster = self._node.parts.membership.roster
         record = roster[id].record
         if record is None or not roster.present(id):
-            return None
-        return record.config_digest in (self.loaded.config.digest, after.digest)
+            return False
+        return record.config_digest not in (self.loaded.config.digest, after.digest)
 
 
 class MissingPrograms:

@@ -66,7 +66,8 @@ class RestartAnswer(TypedDict):
 class ProcessRestart:
     """Answers the control request `restart`.
 
-    :param prepare: see `flip.reconciler.restart.GracefulRestart.prepare`.
+    :param prepare: `GracefulRestart.prepare`, which runs the given check and readies the node. It
+        returns why the node hands over all its resources, or None if it keeps them.
     :param replace: stops the node, and then replaces the process.
     :param in_thread: runs a blocking function.
     :param unsupported: why this process cannot replace itself, or None.
@@ -98,6 +99,7 @@ class ProcessRestart:
     async def _restart(self) -> RestartAnswer:
         if self._unsupported is not None:
             raise CannotRestart(f"{self._unsupported}. Stop it and start it again instead.")
+        # `check` sets both, before `_prepare` returns.
         version = ""
         control = Path()
 
@@ -118,9 +120,7 @@ class ProcessRestart:
             )
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
             _, control = await self._in_thread(_next_paths, config)
-            witness = await self._in_thread(_next_witness, config)
-            if witness is not None and (reason := witness_obstacle(self._node.parts, *witness)):
-                raise CannotRestart(f"Its file changes the witness, but {reason}.")
+            await self._refuse_witness_change(config)
             return lambda: self._has_disk_trouble() or _stamps(config) != checked
 
         handover = await self._prepare(check)
@@ -134,6 +134,15 @@ class ProcessRestart:
         answer = RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
         answer["in_touch"] = parts.membership.has_quorum
         return answer
+
+    async def _refuse_witness_change(self, config: Config) -> None:
+        """Refuse a file with which the next run would lose the quorum that its witness gives."""
+        witness = await self._in_thread(_next_witness, config)
+        if witness is None:
+            return
+        addresses, quorum = witness
+        if reason := witness_obstacle(self._node.parts, addresses, quorum):
+            raise CannotRestart(f"Its file changes the witness, but {reason}.")
 
     def _has_disk_trouble(self) -> bool:
         return self._disk is not None and (self._node.parts.journal.hung or self._disk.deleted)
@@ -200,7 +209,10 @@ def _next_paths(config: Config) -> tuple[Path, Path]:
 
 
 def _next_witness(config: Config) -> tuple[list[str], int] | None:
-    """Return the next run's witness addresses and quorum; None if it loses a server. Blocks."""
+    """Return the next run's witness addresses and quorum. Blocks.
+
+    :returns: None if there is no witness now, or the file is unreadable or removes a server.
+    """
     with suppress(ConfigError):
         file = read_document(config.path).value
         # The servers of a revision stay, whatever the file lists.
@@ -230,6 +242,7 @@ def check_installed(file: str, id: str, running: Predecessor | None = None) -> s
     :raises CannotRestart: it failed to.
     """
     command = [sys.executable, "-P", "-m", "flip.startup_check", file, id]
+    # The output goes to a pipe, not to systemd's journal.
     environment = {name: value for name, value in os.environ.items() if name != "JOURNAL_STREAM"}
     if running is not None:
         environment[DESCRIPTION] = msgspec.json.encode(running).decode()
@@ -239,7 +252,7 @@ def check_installed(file: str, id: str, running: Predecessor | None = None) -> s
         output = error.details
     else:
         if ended.returncode == 0 and ended.stdout.strip():
-            return ended.stdout.split()[-1]
+            return ended.stdout.split()[-1]  # the version is the last thing that it prints
         lines = ended.stderr.strip().splitlines()[-LAST_LINES:]
         output = "\n".join(lines) or f"exit status {ended.returncode}"
     raise CannotRestart(
@@ -248,7 +261,10 @@ def check_installed(file: str, id: str, running: Predecessor | None = None) -> s
 
 
 def encode_ticket(ticket: RestartTicket | None) -> str:
-    """Return the state for the next run, short enough for an environment variable."""
+    """Return the state for the next run, short enough for an environment variable.
+
+    If it is too long, its memories go into a temporary file that the next run inherits.
+    """
     if ticket is None:
         return ""
     if len(msgspec.json.encode(ticket)) > LONGEST:

@@ -28,6 +28,7 @@ def discarding(
     rules = _words_of(entries, "rules")
     routes = _words_of(entries, "routes")
     rules.append({"table": MAIN, "priority": MAIN_PRIORITY})
+    # Those of the subnets on which the two servers reach each other directly, if any.
     prefix_lengths = [
         subnet.prefixlen for subnet in subnets if source in subnet and target in subnet
     ]
@@ -38,9 +39,10 @@ def discarding(
             return f"the {rule['kind']} rule"
         route = _best((route for route in routes if route["table"] == rule["table"]), target)
         if rule["table"] == MAIN and not (route and _overrides(route, prefix_lengths)):
-            return None
+            return None  # the host's own route carries the packet
         if route is not None:
-            harmful = route.get("kind") in REJECTS or (prefix_lengths and "via" in route)
+            diverts = prefix_lengths and "via" in route
+            harmful = route.get("kind") in REJECTS or diverts
             return f"the route to {route['to']}" if harmful else None
     return None
 
@@ -53,7 +55,8 @@ def _overrides(route: Words, attached: Collection[int]) -> bool:
     """Return whether a route is preferred to the host's own, given their prefix lengths."""
     length = ip_network(route["to"]).prefixlen
     if not attached:
-        return length > 0
+        return length > 0  # anything but a default route
+    # The longer prefix wins, and then the lower metric.
     return (length, -route["metric"]) >= (max(attached), -HOST_METRIC)
 
 
