@@ -1,7 +1,8 @@
 """Invariants for addresses that flip manages itself: lease expiry and restoration.
 
 The kernel removes an address whose lease is not renewed; the address has then "lapsed". A `Point`
-is a pair of a system's name and a data point's ID.
+is a pair of a system's name and a data point's ID. The `_verify` methods run from the world's
+agenda, and return False to tell it that they have changed nothing.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ class LeaseExpiry(Invariant):
 
     def fault(self, text: str, began: bool) -> None:
         """Record when a kernel may have rejected a renewal."""
-        if "fail-hook" in text or text == "all faults":
+        if "fail-hook" in text or text == "all faults":  # the latter is from `clear_faults`
             self._refused = self.world.now
 
     def lapsed(self, machine: Machine, point: Point) -> None:
@@ -70,6 +71,7 @@ class LeaseExpiry(Invariant):
             self._stopped.pop(machine.id, None)
         elif machine.id not in self._stopped:
             self._stopped[machine.id] = since = machine.clock.seconds()
+            # The addresses by the end of their lease, which is infinite if they have none.
             ending: defaultdict[float, set[Point]] = defaultdict(set)
             for point in sorted(machine.addressed):
                 end = since + self.truth.leases.lease(machine, point)
@@ -77,7 +79,8 @@ class LeaseExpiry(Invariant):
                     end = max(end, self.truth.restarts.deadline(machine))
                 ending[end].add(point)
             for end in sorted(ending.keys() - {math.inf}):
-                self._await(machine, ending[end], since, end + longest_delay(end - since) + SLACK)
+                due = end + longest_delay(end - since) + SLACK
+                self._await(machine, ending[end], since, due)
 
     def _await(self, machine: Machine, points: set[Point], since: float, due: float) -> None:
         """Schedule `_verify`; `since` (the stop) and `due` are times on the machine's clock."""
@@ -86,8 +89,9 @@ class LeaseExpiry(Invariant):
 
     def _verify(self, machine: Machine, points: set[Point], since: float, due: float) -> bool:
         if self._stopped.get(machine.id) != since:
-            return False
-        if machine.clock.seconds() < due - SLACK / 2:  # the clock's rate has changed meanwhile
+            return False  # the daemon has run in the meantime
+        # The call is early if the clock has slowed down meanwhile; the margin allows for rounding.
+        if machine.clock.seconds() < due - SLACK / 2:
             self._await(machine, points, since, due)
         elif remaining := sorted(datum for _, datum in points & machine.addressed):
             stopped = machine.clock.seconds() - since
@@ -143,18 +147,20 @@ class WaitForLease(Invariant):
             return
         for id, exempt in self._stopped.items():
             other = self.world[id]
-            if (
-                other is not machine
-                and machine.id not in exempt
-                and point in other.addressed
-                and id in machine.config.servers_of(point[0])
-                and self.truth.single(point, machine)
-                and self.truth.leases.lease(other, point) <= addressing.kernel_lease
-                and any(
-                    observer.beliefs.knows_claim(id, point) for observer in self.truth.running()
-                )
-            ):
+            if other is machine or machine.id in exempt or point not in other.addressed:
+                continue
+            if self._must_wait(machine, id, point, addressing.kernel_lease):
                 raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
+
+    def _must_wait(self, machine: Machine, holder: str, point: Point, lease: float) -> bool:
+        """Return whether a machine can know of a stopped holder, and `lease` covers its address."""
+        name, _ = point
+        return (
+            holder in machine.config.servers_of(name)
+            and self.truth.single(point, machine)
+            and self.truth.leases.lease(self.world[holder], point) <= lease
+            and any(peer.beliefs.knows_claim(holder, point) for peer in self.truth.running())
+        )
 
 
 class RegainAfterStall(Invariant):

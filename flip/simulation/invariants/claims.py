@@ -1,4 +1,8 @@
-"""Invariants for acquiring data points, and for the accuracy of claims and journals."""
+"""Invariants for acquiring data points, and for the accuracy of claims and journals.
+
+A *claim* is a node's gossiped statement that it has or wants a data point, and the *journal* is its
+state database. A `Point` is a system's name and a data point's ID.
+"""
 
 from __future__ import annotations
 
@@ -56,9 +60,8 @@ class Minority(Invariant):
             return
         beliefs = machine.beliefs
         served_in_this_run = self._served.get((machine.id, point)) is machine.node
-        held = (served_in_this_run or beliefs.is_adopted(point)) and (
-            point in machine.served or beliefs.is_held(point)
-        )
+        belongs_to_this_run = served_in_this_run or beliefs.is_adopted(point)
+        held = belongs_to_this_run and (point in machine.served or beliefs.is_held(point))
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
         if beliefs.is_retry(point) or held:
             return
@@ -128,12 +131,12 @@ class BreakBeforeMake(Invariant):
 
     def _check_other_owners(self, taker: Machine, point: Point) -> None:
         """Check that no long-connected machine serves the data point, under any name."""
-        formers = self.truth.configs.former_names(taker, point)
+        former_names = self.truth.configs.former_names(taker, point)
         for machine in self.truth.running():
-            same = point in machine.served and self.truth.single(point, machine)
+            serves_same = point in machine.served and self.truth.single(point, machine)
             if (
                 machine is not taker
-                and (same or not formers.isdisjoint(machine.served))
+                and (serves_same or not former_names.isdisjoint(machine.served))
                 and self.truth.together(taker.id, machine.id) > CALM
             ):
                 raise self.violated(f"{taker.id} acquires {point[1]} while {machine.id} serves it")
@@ -199,13 +202,17 @@ class ClaimsPersisted(Invariant):
 
     def _check_journal(self, machine: Machine, points: list[Point]) -> None:
         recorded = machine.disk.recorded()
-        missing = [] if recorded is None else [point for point in points if point not in recorded]
-        if missing:
-            raise self.violated(f"{missing[0][1]} is missing from {machine.id}'s state database")
+        if recorded is None:
+            return  # the journal is known to be incomplete
+        for point in points:
+            if point not in recorded:
+                _, datum = point
+                raise self.violated(f"{datum} is missing from {machine.id}'s state database")
 
 
 def _forgotten(machine: Machine, point: Point) -> bool:
     """Return whether a data point is unconfigured and any journal entry for it may be lost."""
-    system = machine.config.systems.get(point[0])
-    named = system is not None and point[1] in system.data
-    return not (named or machine.beliefs.journal_was_complete)
+    name, datum = point
+    system = machine.config.systems.get(name)
+    is_configured = system is not None and datum in system.data
+    return not (is_configured or machine.beliefs.journal_was_complete)

@@ -13,6 +13,8 @@ from flip.simulation.machine import Machine
 from flip.simulation.placement import Point, units_of
 from flip.simulation.world import World
 
+_LONGEST_PROBE = 1 + WORST  # in units of `ping_timeout`, at the worst local health score
+
 
 @dataclass
 class Period:
@@ -27,10 +29,11 @@ class Period:
         """The time from which the timings of this configuration no longer count.
 
         A timer set at the end of the period may run for `longest`, and a bound that begins when
-        that timer fires may take as long again.
+        that timer fires may take as long again. `longest` is one round of probes (`rotation`), the
+        slowest probe, and the longest `delay` of a system.
         """
         config = self.config
-        longest = rotation(config) + (1 + WORST) * config.ping_timeout + _delay(config)
+        longest = rotation(config) + _LONGEST_PROBE * config.ping_timeout + _delay(config)
         return self.until + 2 * longest
 
 
@@ -64,10 +67,13 @@ class Configurations:
         ended = [period for periods in self._periods.values() for period in periods[:-1]]
         recent = [period for period in ended if period.expires > world.now]
         self.expires = min((period.expires for period in recent), default=math.inf)
+        # `world.base` is the newest configuration, which may not have reached every machine yet.
         configs = [*(machine.config for machine in machines.values()), world.base]
         self._combine([*configs, *(period.config for period in recent)])
         self.apart: dict[str, frozenset[str]] = {}
-        if ended or len(machines) != len(world.base.servers):  # too slow for a large, static world
+        # Until a machine switches or is added, all list each other, and `_separate` would only
+        # cost time: too much in a large world.
+        if ended or len(machines) != len(world.base.servers):
             self._separate(configs)
 
     def _combine(self, configs: list[Config]) -> None:
@@ -117,16 +123,24 @@ class Configurations:
         return next((config.systems[name] for config in configs if name in config.systems), None)
 
     def former_names(self, machine: Machine, point: Point) -> set[Point]:
-        """Return the data points that had a part of this one, and that a machine has removed."""
+        """Return the data points that shared a resource with this one, and are now removed."""
         systems = machine.config.systems
-        wanted = resources(systems.get(point[0]), point[1])
-        return {
-            (name, datum)
-            for period in self.periods(machine)[:-1]
-            for name, system in period.config.systems.items()
-            for datum in system.points.keys() - (systems[name].points if name in systems else ())
-            if not wanted.isdisjoint(resources(system, datum))
-        }
+        name, datum = point
+        wanted = resources(systems.get(name), datum)
+        names: set[Point] = set()
+        for period in self.periods(machine)[:-1]:
+            for former_name, former in period.config.systems.items():
+                names.update(
+                    (former_name, removed)
+                    for removed in _removed_points(former, systems.get(former_name))
+                    if not wanted.isdisjoint(resources(former, removed))
+                )
+        return names
+
+
+def _removed_points(former: System, current: System | None) -> set[str]:
+    """Return the data points that a system no longer has; all if the system itself is gone."""
+    return former.points.keys() - (() if current is None else current.points)
 
 
 def resources(system: System | None, datum: str) -> frozenset[str]:

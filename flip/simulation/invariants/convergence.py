@@ -38,7 +38,7 @@ class Convergence:
     def __init__(self, world: World, neighbours: Neighbours) -> None:
         self._world = world
         self._neighbours = neighbours
-        self._plans: dict[object, Plan] = {}
+        self._plans: dict[object, Plan] = {}  # a cache, by digest and unavailable servers
 
     def reached(self) -> bool:
         """Return whether all conditions hold; stop early, because this runs after every step."""
@@ -57,10 +57,10 @@ class Convergence:
         yield from (f"{id} is not running" for id in stopped)
         placement = self._placement()
         for system, shares in placement.items():
-            for id, due in shares.items():
+            for id, assigned in shares.items():
                 served = machines[id].held(system)
-                if served != set(due):
-                    yield f"{id} serves {sorted(served)} of {system} instead of {sorted(due)}"
+                if served != set(assigned):
+                    yield f"{id} serves {sorted(served)} of {system} instead of {sorted(assigned)}"
                 for datum in served:
                     if not machines[id].whole((system, datum)):
                         yield f"{id} serves only part of {datum} of {system}"
@@ -94,8 +94,8 @@ class Convergence:
             settings = self._world.base.systems[system]
             has_traffic = settings.provider is not None or not settings.units
             if has_traffic and TOPOLOGIES[settings.type].single_owner:
-                for id, due in shares.items():
-                    for datum in due:
+                for id, assigned in shares.items():
+                    for datum in assigned:
                         target = self._neighbours.pointing.get((system, datum))
                         if target != id:
                             route = f"traffic for {datum} of {system} goes to {target}"
@@ -106,6 +106,7 @@ class Convergence:
 
         If `cause` is a violation of a different invariant, it is returned unchanged.
         """
+        # `World.run_until` reports its own timeout as a violation of "awaited".
         if isinstance(cause, Violation) and cause.invariant != "awaited":
             return cause
         when = "the cluster diverged again" if cause is None else "no convergence in time"
@@ -122,7 +123,8 @@ class ConvergenceLimit:
     def __init__(self, world: World, truth: GroundTruth) -> None:
         self._world = world
         self._truth = truth
-        self._waited = self._checked = world.now
+        self._pending_at = world.now  # when a node or the operator last had something to do
+        self._checked = world.now
 
     def over(self) -> bool:
         """Return whether the limit has passed; call after every step, it checks periodically."""
@@ -134,11 +136,11 @@ class ConvergenceLimit:
             next(_pending(machine), None) for machine in world.machines.values() if machine.node
         )
         if world.administered or any(pending):
-            self._waited = world.now
+            self._pending_at = world.now
         systems = world.base.systems.values()
         leases = (self._truth.former_leases.lease(system) for system in systems if system.exclusive)
         lease = kept(max(leases, default=0.0))
-        return world.now - self._waited > self._truth.settling + lease
+        return world.now - self._pending_at > self._truth.settling + lease
 
 
 def _false_claims(machine: Machine) -> Iterator[str]:
@@ -171,7 +173,10 @@ def _pending(machine: Machine) -> Iterator[str]:
 
 
 class UnpairedCalls(WorldObserver):
-    """Forgets the last call for a resource that was released while its system lacked a hook."""
+    """Forgets the last call for a resource that was released while its system lacked a hook.
+
+    Otherwise `state_hook_mismatches` would require an `on_release` that did not exist then.
+    """
 
     def __init__(self, truth: GroundTruth) -> None:
         self._truth = truth
@@ -220,6 +225,7 @@ def _called_resources(machine: Machine) -> Iterator[tuple[str, str]]:
 
 
 def _is_paired(system: System) -> bool:
+    """Return whether a system has both state hooks, so that the last call shows the state."""
     return bool(system.on_acquire and system.on_release)
 
 

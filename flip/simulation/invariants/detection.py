@@ -1,4 +1,8 @@
-"""Failure detector invariants, which compare the nodes' views with the ground truth."""
+"""Failure detector invariants, which compare the nodes' views with the ground truth.
+
+A *rotation* is the longest time that a node needs to probe every peer. The *stretch* is the factor
+by which a node lengthens its probes when it suspects that it is slow itself.
+"""
 
 from __future__ import annotations
 
@@ -71,14 +75,15 @@ class FalseDown(Invariant):
     def process_changed(self, machine: Machine) -> None:
         """Discard the view of a process that has exited."""
         if machine.node is None:
-            for pair in [pair for pair in self._down if pair[0] == machine.id]:
-                del self._down[pair]
+            members = [member for observer, member in self._down if observer == machine.id]
+            for member in members:
+                del self._down[machine.id, member]
 
     def reconfigured(self, machine: Machine) -> None:
         """Discard the node's view of peers that it no longer lists."""
-        for by, member in list(self._down):
-            if by == machine.id and member not in machine.config.servers:
-                del self._down[by, member]
+        for observer, member in list(self._down):
+            if observer == machine.id and member not in machine.config.servers:
+                del self._down[observer, member]
 
     def stepped(self, now: float) -> None:
         """Check again after a change, or when the earliest deadline has passed."""
@@ -92,15 +97,15 @@ class FalseDown(Invariant):
         bound = refutation_bound(truth.configs.slowest, truth.round_trip)
         lossy = truth.lossy
         self._due = math.inf
-        for (by, member), since in self._down.items():
+        for (observer, member), since in self._down.items():
             due = max(since, truth.changed) + bound
             if lossy:
                 self._due = min(self._due, world.now + bound)
-            elif self._must_know(by, member):
+            elif self._must_know(observer, member):
                 if world.now > due:
                     raise self.violated(
-                        f"{by} sees {member} as down although it has been running and reachable"
-                        f" for {bound:.3f} s"
+                        f"{observer} sees {member} as down although it has been running and"
+                        f" reachable for {bound:.3f} s"
                     )
                 self._due = min(self._due, due)
 
@@ -116,13 +121,13 @@ class FalseDown(Invariant):
                 f" {truth.calm:.3f} s"
             )
 
-    def _must_know(self, by: str, member: str) -> bool:
-        """Return whether the node `by` is in a position to know that `member` is alive."""
+    def _must_know(self, observer: str, member: str) -> bool:
+        """Return whether `observer` is in a position to know that `member` is alive."""
         machines = self.world.machines
         return (
-            machines[by].running
+            machines[observer].running
             and machines[member].running
-            and self.truth.mutual(by, member)
+            and self.truth.mutual(observer, member)
             and self.truth.neighbours(member).bit_count() >= machines[member].config.quorum
         )
 
@@ -133,7 +138,7 @@ class MissedDown(Invariant):
     The quorum side is a quorum of running nodes that all reach each other and no other node. A node
     has failed if its process has exited or is frozen, or if no packets pass in either direction
     between it and that side. It must be down (or left) on all of those nodes once no fault has
-    started or ended for `rotation + detection_bound`, using their largest probe stretch. The first
+    started or ended for `missed_bound`, using their largest probe stretch. Its additional
     rotation lets nodes that were partitioned themselves regain quorum. The check is suspended
     during random packet loss, and until the last delayed packet has arrived, because that packet
     may revive the node. For a node that announced a restart, it begins after the grace period.
@@ -160,6 +165,7 @@ class MissedDown(Invariant):
             self._check_all()
 
     def _check_all(self) -> None:
+        """Check each failed member, or wait a whole bound again after loss or a longer stretch."""
         stretch = max(self._stretch, self.truth.stretch)
         if stretch > self._stretch or self.truth.lossy:
             self._stretch = stretch
@@ -171,7 +177,8 @@ class MissedDown(Invariant):
         for member in self.world.machines:
             if member not in side and all(self._gone(member, id) for id in side):
                 waits = (self.truth.restarts.waits(self.world.machines[id]) for id in side)
-                due = max((ends.get(member, 0.0) for ends in waits), default=0.0) + bound
+                grace_ends = max((ends.get(member, 0.0) for ends in waits), default=0.0)
+                due = grace_ends + bound
                 if self.world.now > due:
                     self._check(member, side)
                 else:

@@ -1,4 +1,9 @@
-"""Invariants for eligibility: health checks, drains, failback and failing hooks."""
+"""Invariants for eligibility: health checks, drains, pauses and failing hooks.
+
+An `EligibilityState` compares higher the worse it is: FIT, RETURNED, DRAINED, FAILING, UNFIT,
+UNKNOWN, EXCLUDED. A `Point` is a system's name and a data point's ID. The scheduled methods return
+False, which tells the world's agenda that they have changed nothing.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 SLACK = 1.0  # seconds allowed for scheduling delays
-DRAIN_INTERVAL = 0.25  # seconds between checks of the drain state
+DRAIN_INTERVAL = 0.25  # seconds between checks of the drains, and of the pauses
 CHANCES = 3  # handovers allowed to a node that cannot hold the data point
 PACE = 1.1  # maximum ratio of the actual to the nominal time between health check results
 
@@ -52,6 +57,7 @@ def _bounds(config: Config) -> dict[str, float]:
 
 
 def _roles(machine: Machine) -> list[bool]:
+    """Return whether a machine is the primary, for each system with a role check."""
     systems = machine.config.systems
     return [is_primary(machine, name) for name in systems if systems[name].role_check]
 
@@ -68,9 +74,10 @@ class FailureDetected(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
+        # By machine and system. Machines share an entry, so it is replaced but never modified.
         self._bounds = dict.fromkeys(world.machines, _bounds(world.base))
         self._changes: dict[str, int] = {}  # number of changes so far, by machine
-        self._conditions: dict[str, object] = {}  # last seen check faults, drift and slowness
+        self._conditions: dict[str, object] = {}  # check faults, drift, slowness and roles
 
     def reconfigured(self, machine: Machine) -> None:
         """Recompute the bounds for the new health checks."""
@@ -95,6 +102,7 @@ class FailureDetected(Invariant):
             self.world.schedule(0.0, self._compare)
 
     def _compare(self) -> bool:
+        """Restart the timers of the machines whose `_conditions` have changed."""
         for machine in self.world.machines.values():
             current = repr(machine.check_faults), machine.drift, machine.slowness, _roles(machine)
             if self._conditions.get(machine.id) != current:
@@ -107,7 +115,8 @@ class FailureDetected(Invariant):
         self._changes[machine.id] = change = self._changes.get(machine.id, 0) + 1
         for name, bound in self._bounds[machine.id].items():
             if name in machine.config.me.systems:
-                after = bound / (1 + min(machine.drift, 0.0)) + CALLS * machine.slowness
+                clock_rate = 1 + min(machine.drift, 0.0)  # a fast clock shortens no bound
+                after = bound / clock_rate + CALLS * machine.slowness
                 self.world.schedule(after, partial(self._verify, machine, name, change))
 
     def _verify(self, machine: Machine, name: str, change: int) -> bool:
@@ -119,8 +128,9 @@ class FailureDetected(Invariant):
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"
                 )
-            barred = machine.beliefs.defers_to_primary(name) or lacks_device(machine, name)
-            if not worst.unhealthy and state >= EligibilityState.UNFIT and not barred:
+            # These two exclude a node whatever its health.
+            excluded = machine.beliefs.defers_to_primary(name) or lacks_device(machine, name)
+            if not worst.unhealthy and state >= EligibilityState.UNFIT and not excluded:
                 raise self.violated(f"{machine.id} is healthy for {name} but reports {state.name}")
             if problem := misjudged_penalty(machine, name) or misjudged_role(machine, name):
                 raise self.violated(problem)
@@ -157,6 +167,7 @@ class PauseHonoured(Invariant):
                     self._compare(machine)
 
     def _compare(self, machine: Machine) -> None:
+        """Check a node's pauses, and record its results after comparing them with the last."""
         parts = machine.running_node.parts
         before = self._results.get(machine.id, {})
         results = self._results[machine.id] = {}
@@ -211,13 +222,14 @@ class DrainHonoured(Invariant):
             return machine.drain_acknowledged[name]
         wanted = (system for system, drained in machine.drained.items() if drained)
         if machine.drained_node and all(map(machine.drain_acknowledged.get, wanted)):
-            return True
+            return True  # the drain of the whole node is durable, and covers a later system
         if name not in machine.drained and self._inherits(machine, name):
             return True
         return None
 
     def _inherits(self, machine: Machine, name: str) -> bool:
         """Return whether a system came to a machine with resources of one that was drained."""
+        # Go back to the latest change that gave the machine this system.
         for after, before in pairwise(reversed(self.truth.configs.periods(machine))):
             if name not in before.config.me.systems:
                 taken = {slot.resource for slot in slots(after.config.systems[name])}
@@ -315,6 +327,7 @@ class HealthyOwnerKept(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
+        # By (next owner, point), since its last success or the last fault.
         self._failures_after_handover: dict[tuple[str, Point], int] = {}
         # The (next owner, point) of each pending handover.
         self._handed_over: set[tuple[str, Point]] = set()
@@ -331,19 +344,19 @@ class HealthyOwnerKept(Invariant):
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         """Count the `alive` failures that follow a handover."""
-        tried = machine.id, (call.system, call.datum)
+        attempt = machine.id, (call.system, call.datum)
         if call.event != "alive":
             return
         if good:
-            self._failures_after_handover.pop(tried, None)
-            self._succeeded.add(tried)
+            self._failures_after_handover.pop(attempt, None)
+            self._succeeded.add(attempt)
         else:
-            self._succeeded.discard(tried)
-            if tried in self._handed_over:
-                self._failures_after_handover[tried] = (
-                    self._failures_after_handover.get(tried, 0) + 1
+            self._succeeded.discard(attempt)
+            if attempt in self._handed_over:
+                self._failures_after_handover[attempt] = (
+                    self._failures_after_handover.get(attempt, 0) + 1
                 )
-        self._handed_over.discard(tried)
+        self._handed_over.discard(attempt)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the next owner of a released data point has not failed too often."""
@@ -369,7 +382,7 @@ class HealthyOwnerKept(Invariant):
         alive_hooks = {("alive", member) for member in (call.datum, *call.members)}
         peer = self.world.machines[next_owner]
         failures = self._failures_after_handover.get((next_owner, point), 0)
-        if failures >= CHANCES and alive_hooks & (peer.failing | peer.hanging):
+        if failures >= CHANCES and alive_hooks & (peer.failing | peer.hanging):  # would fail again
             raise self.violated(
                 f"{machine.id} releases {call.datum} to {next_owner}, whose alive keeps failing"
             )
@@ -383,8 +396,8 @@ def begins(machine: Machine, call: HookCall) -> bool:
         # A release begins with the provider's VIPs, and an acquisition with the service.
         return call.hook.provided == (call.event == "down")
     members = system.points[call.datum].members if system and is_listed else call.members
-    first = members[-1] if call.event == "down" else members[0]
-    return call.members in (members, (first,))
+    first = members[-1] if call.event == "down" else members[0]  # a release goes in reverse
+    return call.members in (members, (first,))  # one hook for the whole group, or its first
 
 
 def releases_alone(machine: Machine, point: Point) -> bool:

@@ -1,8 +1,13 @@
-"""The invariant of `failback`: a returned node waits as long as its configuration says."""
+"""The invariant of `failback`: a returned node waits as long as its configuration says.
+
+The event handlers only record history. `hook_started` judges each release by it: the *owner* is the
+node that releases, and the *peer* is the next owner. Times are those of `World.now`.
+"""
 
 from __future__ import annotations
 
 import math
+from typing import NamedTuple
 
 from flip.config import Config, System
 from flip.node import Node
@@ -16,6 +21,20 @@ from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
+
+_NEVER = 0.0  # the time of an event that has not happened: the start of the run
+
+_NodeSystem = tuple[str, str]  # a node's ID and a system's name
+
+
+class _Resume(NamedTuple):
+    """A moment at which a daemon may have resumed from a freeze."""
+
+    at: float
+    voted_down_incarnation: int  # the node's last incarnation that it then knew to be voted down
+
+
+_NO_RESUME = _Resume(at=_NEVER, voted_down_incarnation=0)
 
 
 class FailbackRespected(Invariant):
@@ -43,28 +62,35 @@ class FailbackRespected(Invariant):
     its previous run held, so a peer that arrives then counts as starting with it. A node that
     resumes may refute the first failure vote it sees and never learn that there was a quorum of
     votes; in its own view it was never down.
+
+    Two inputs are approximate. Any event of a running daemon's machine counts as a resume
+    (`process_changed`), and a loss counts only once a fault has started or ended in it (`fault`).
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        # The systems that have a `failback` on any machine.
+        # The systems that have a `failback` on any machine, and those of them that have penalties.
         self._failback_systems: set[str] = set()
-        self._penalizing: set[str] = set()  # those of them that have penalties
+        self._penalizing: set[str] = set()
         self._apply_config()
-        self._started: dict[str, float] = {}  # when each node last started without its resources
-        self._recovered_at: dict[
-            tuple[str, str], float
-        ] = {}  # (node, system): when it last recovered
+
+        # The last values seen, which serve only to detect changes.
         self._processes: dict[str, Node] = {}
-        self._active_since: dict[
-            str, float
-        ] = {}  # since when each node has been active in this run
-        self._thawed: dict[str, tuple[float, int]] = {}  # when; `voted_down_incarnation` then
-        self._held_since: dict[tuple[str, Point], float] = {}  # (node, point): held since when
-        self._advertised: dict[tuple[str, str], EligibilityState] = {}
-        self._wait_ended: dict[tuple[str, str], float] = {}  # when each node's failback wait ended
-        self._penalties: dict[tuple[str, str], int] = {}  # as last advertised
-        self._last_loss = 0.0  # the last time packets may have been lost
+        self._advertised: dict[_NodeSystem, EligibilityState] = {}
+        self._penalties: dict[_NodeSystem, int] = {}
+
+        # The three kinds of return. A new process discards only the last.
+        self._started: dict[str, float] = {}  # the last start without adopted resources
+        self._recovered_at: dict[_NodeSystem, float] = {}  # became healthy, or lowered its penalty
+        self._resumes: dict[str, _Resume] = {}
+
+        # Since when an owner has been able to act in this run, and has served each data point.
+        self._active_since: dict[str, float] = {}
+        self._held_since: dict[tuple[str, Point], float] = {}
+
+        # The inputs of `_loss_may_have_hidden_owner`.
+        self._wait_ended: dict[_NodeSystem, float] = {}  # when the last failback wait ended
+        self._last_loss = _NEVER
 
     def _apply_config(self) -> None:
         configs = (machine.config for machine in self.world.machines.values())
@@ -80,25 +106,33 @@ class FailbackRespected(Invariant):
         """Follow the systems that have a `failback` now."""
         self._apply_config()
         self._penalties = {
-            key: penalty for key, penalty in self._penalties.items() if key[1] in self._penalizing
+            (id, name): penalty
+            for (id, name), penalty in self._penalties.items()
+            if name in self._penalizing
         }
 
     def process_changed(self, machine: Machine) -> None:
-        """Record a start as a return, and a resume as a possible return."""
+        """Record a start as a return, and any other event of a running daemon as a resume.
+
+        The event does not say what has happened, so SIGTERM, and a guard that is killed, frozen or
+        resumed, replace the last resume too.
+        """
         node = machine.node
         if node is None or not machine.running:
             return
         if self._processes.get(machine.id) is not node:
             self._processes[machine.id] = node
             self._active_since.pop(machine.id, None)
-            self._thawed.pop(machine.id, None)
+            self._resumes.pop(machine.id, None)
             if not machine.beliefs.adopted_resources:
                 self._started[machine.id] = self.world.now
             for name in machine.config.systems:
                 if self._advertised.pop((machine.id, name), None) is EligibilityState.RETURNED:
                     self._wait_ended[machine.id, name] = self.world.now  # the wait may have ended
         else:
-            self._thawed[machine.id] = self.world.now, machine.beliefs.voted_down_incarnation
+            self._resumes[machine.id] = _Resume(
+                self.world.now, machine.beliefs.voted_down_incarnation
+            )
 
     def stepped(self, now: float) -> None:
         """Record when each node becomes active, and when its penalty falls."""
@@ -123,7 +157,8 @@ class FailbackRespected(Invariant):
         self._advertised[machine.id, system] = state
         if before is EligibilityState.RETURNED and state is EligibilityState.FIT:
             self._wait_ended[machine.id, system] = self.world.now
-        if before >= EligibilityState.UNFIT > state:
+        was_unhealthy = before >= EligibilityState.UNFIT  # worse states compare higher
+        if was_unhealthy and state < EligibilityState.UNFIT:
             self._recovered_at[machine.id, system] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
@@ -134,15 +169,19 @@ class FailbackRespected(Invariant):
             self._held_since.pop((machine.id, point), None)
 
     def fault(self, text: str, began: bool) -> None:
-        """Record when packets may have been lost."""
+        """Record the time if packets could be lost up to this start or end of a fault.
+
+        Observers are called before the fault takes effect, so this records the end of a loss or
+        partition, but not its start. One that still lasts counts only up to the last other fault.
+        """
         if self.truth.lossy or not self.world.network.whole:
             self._last_loss = self.world.now
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that a release is not a premature failback."""
         point = call.system, call.datum
-        held = self._held_since.get((machine.id, point))
-        if call.event != "down" or call.system not in self._failback_systems or held is None:
+        held_since = self._held_since.get((machine.id, point))
+        if call.event != "down" or call.system not in self._failback_systems or held_since is None:
             return
         if machine.node is None:
             return  # the guard is releasing on its own
@@ -152,71 +191,98 @@ class FailbackRespected(Invariant):
         if next_owner is None or next_owner == machine.id or next_owner not in self.world.machines:
             return
         peer = self.world.machines[next_owner]
-        if not _knows_incarnation(machine, peer) or _has_removed(peer, machine, point):
+        if not _knows_incarnation(machine, peer):
+            return
+        if _has_removed(peer, machine, point):
             return
         if unimpaired(machine, call.system):
-            self._check_handover(machine, next_owner, call, held)
+            self._check_handover(machine, next_owner, call, held_since)
 
     def _check_handover(
         self, owner: Machine, next_owner: str, call: HookCall, held_since: float
     ) -> None:
         """Check that an owner that was established before a peer's return has waited for it."""
         peer = self.world.machines[next_owner]
-        active_since = self._active_since.get(owner.id, self.world.now)
-        thawed, _ = self._thawed.get(owner.id, (0.0, 0))
-        recovered = self._recovered(owner.id, call.system)
-        commanded = max(host.drain_commanded_at.get(call.system, 0.0) for host in (owner, peer))
-        back = self._came_back(next_owner, call.system)
-        last_loss = self._masking_loss(next_owner, call.system, back)
-        established = max(held_since, active_since, thawed, recovered, commanded, last_loss) + SLACK
-        if established < back and self.world.now < self._due(peer, call.system, back):
+        returned = self._returned_at(next_owner, call.system)
+        if not self._was_established(owner, call.system, held_since, before=returned):
+            return
+        if _was_commanded((owner, peer), call.system, since=returned):
+            return
+        if self._loss_may_have_hidden_owner(next_owner, call.system, returned):
+            return
+        if self.world.now < self._due(peer, call.system, returned):
             raise self.violated(
                 f"{owner.id} releases {call.datum} to {next_owner}, which returned only"
-                f" {self.world.now - back:.3f} s ago"
+                f" {self.world.now - returned:.3f} s ago"
             )
 
-    def _due(self, machine: Machine, name: str, back: float) -> float:
-        """Return the first time at which the setting in force allows a failback to a machine.
+    def _was_established(
+        self, owner: Machine, system: str, held_since: float, *, before: float
+    ) -> bool:
+        """Return whether an owner has held, been active and not returned since before a time."""
+        active_since = self._active_since.get(owner.id, self.world.now)
+        resumed = self._resumes.get(owner.id, _NO_RESUME).at
+        recovered = self._recovered(owner.id, system)
+        return _precedes(max(held_since, active_since, resumed, recovered), before)
 
-        :param back: when the machine returned.
+    def _loss_may_have_hidden_owner(self, next_owner: str, system: str, returned: float) -> bool:
+        """Return whether packet loss may have kept a returned peer from learning of the owner.
+
+        Loss that lasted beyond `GroundTruth.settling` after the return is no excuse: by then the
+        peer knows the owner and is waiting for failback, unless that wait has ended since.
         """
-        history = self.truth.configs.periods(machine)
-        periods = [period for period in history if period.until >= back - SLACK]
-        at_return = [period.config.systems.get(name) for period in periods if period.since <= back]
-        if len(set(map(_health_settings, at_return))) > 1:
-            return back  # a change of the settings has brought about the recovery
+        if _precedes(self._last_loss, returned):
+            return False
+        knew_owner = self._last_loss > returned + self.truth.settling
+        still_waits = self._wait_ended.get((next_owner, system), _NEVER) < returned
+        return not (knew_owner and still_waits)
+
+    def _due(self, peer: Machine, name: str, returned: float) -> float:
+        """Return the first time at which the setting in force allows a failback to a peer."""
+        history = self.truth.configs.periods(peer)
+        periods = [period for period in history if period.until >= returned - SLACK]
+        systems_at_return = [
+            period.config.systems.get(name) for period in periods if period.since <= returned
+        ]
+        if len(set(map(_health_settings, systems_at_return))) > 1:
+            return returned  # a change of the settings has brought about the recovery
         for period in periods:
             config = period.config
-            if period.since >= back and _moves(config, name) - _moves(periods[0].config, name):
-                return period.since
+            if period.since >= returned and _moves(config, name) - _moves(periods[0].config, name):
+                return period.since  # a new `flip move` has ended the wait
             wait = config.systems[name].failback if name in config.me.systems else 0.0
-            due = max(period.since, back + wait - SLACK)
+            due = max(period.since, returned + wait - SLACK)
             if due <= period.until:
                 return due
         return math.inf
 
-    def _masking_loss(self, next_owner: str, system: str, back: float) -> float:
-        """Return the time of the last packet loss if it may have hidden the owner, otherwise 0.
-
-        Later loss is irrelevant: by then the next owner knows the current one and is waiting for
-        failback, unless that wait has ended since.
-        """
-        knew_owner = self._last_loss > back + self.truth.settling
-        still_waits = self._wait_ended.get((next_owner, system), 0.0) < back
-        return 0.0 if knew_owner and still_waits else self._last_loss
-
     def _recovered(self, id: str, system: str) -> float:
         """Return when a node last started, became healthy or lowered its penalty."""
-        return max(self._started.get(id, 0.0), self._recovered_at.get((id, system), 0.0))
+        return max(self._started.get(id, _NEVER), self._recovered_at.get((id, system), _NEVER))
 
-    def _came_back(self, next_owner: str, system: str) -> float:
-        """Return when a node last returned; a resume counts if it was voted down meanwhile."""
-        back = self._recovered(next_owner, system)
-        thawed, known = self._thawed.get(next_owner, (0.0, 0))
-        machine = self.world[next_owner]
-        if machine.node is not None and machine.beliefs.voted_down_incarnation > known:
-            return max(back, thawed)
-        return back
+    def _returned_at(self, id: str, system: str) -> float:
+        """Return when a node last returned.
+
+        A resume counts if the node has learned since then that it was voted down.
+        """
+        recovered = self._recovered(id, system)
+        resume = self._resumes.get(id, _NO_RESUME)
+        machine = self.world[id]
+        if machine.node is None:
+            return recovered
+        was_voted_down = machine.beliefs.voted_down_incarnation > resume.voted_down_incarnation
+        return max(recovered, resume.at) if was_voted_down else recovered
+
+
+def _precedes(earlier: float, later: float) -> bool:
+    """Return whether one time is before another by more than scheduling delays can explain."""
+    return earlier + SLACK < later
+
+
+def _was_commanded(machines: tuple[Machine, ...], system: str, *, since: float) -> bool:
+    """Return whether any of these nodes may have handled a drain or undrain since a time."""
+    commanded = max(machine.drain_commanded_at.get(system, _NEVER) for machine in machines)
+    return not _precedes(commanded, since)
 
 
 def _health_settings(system: System | None) -> object:
@@ -237,13 +303,14 @@ def _moves(config: Config, system: str) -> set[int]:
 
 def _has_removed(peer: Machine, owner: Machine, point: Point) -> bool:
     """Return whether a peer's configuration supersedes an owner's, and lacks a data point."""
-    system = peer.config.systems.get(point[0])
-    is_missing = system is None or point[1] not in system.points
+    name, datum = point
+    system = peer.config.systems.get(name)
+    is_missing = system is None or datum not in system.points
     return is_missing and supersedes(rank_of(peer.config), owner.config)
 
 
 def _knows_incarnation(machine: Machine, other: Machine) -> bool:
-    """Return whether a node knows the current incarnation of another node."""
+    """Return whether a node knows the current incarnation of another; True if that is dead."""
     if other.node is None:
         return True
     return machine.beliefs.incarnation_of(other.id) >= other.beliefs.record.incarnation

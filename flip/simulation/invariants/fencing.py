@@ -1,4 +1,9 @@
-"""Invariants for fenced systems; `flip.simulation.invariants.owners.Exclusive` has the rest."""
+"""Invariants for fenced systems; `flip.simulation.invariants.owners.Exclusive` has the rest.
+
+A system is *fenced* if it has a `fence`: while it has an active data point, the host's watchdog
+device is armed, and resets the host unless the lease is renewed. A *guard* is the lease watchdog
+process.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +53,7 @@ class Fenced(Invariant):
         self._active: dict[Machine, dict[Point, tuple[float, tuple[str, ...]]]] = {}
         self._changed: dict[Machine, float] = {}  # when its processes or hooks last changed
         self._disturbed = 0.0  # the time of the last unplanned fault or process change
-        self._unplanned = 0  # faults that have begun and not ended
+        self._unplanned = 0  # the unplanned faults that have begun, and have an end time to come
 
     def fault(self, text: str, began: bool) -> None:
         """Record a fault that may keep an owner from renewing."""
@@ -80,14 +85,17 @@ class Fenced(Invariant):
             system = machine.config.systems[point[0]]
             active[point] = system.lease, system.voters
         elif machine.watchdog.arming is not None and point in machine.watchdog.arming.points:
-            active[point] = float("inf"), ()  # acquired while the configuration changed
+            # Acquired while the configuration changed. With these values, any reset is allowed.
+            active[point] = float("inf"), ()
 
     def reset(self, machine: Machine) -> None:
         """Check that the reset has a reason."""
         active = self._active.get(machine)
         if not active and self._could_disarm(machine):
             raise self.violated(f"{machine.id} is reset although it holds nothing fenced")
-        if active and all(self._could_renew(machine, *terms) for terms in active.values()):
+        if active and all(
+            self._could_renew(machine, lease, voters) for lease, voters in active.values()
+        ):
             raise self.violated(f"{machine.id} is reset although nothing has failed")
 
     def _could_disarm(self, machine: Machine) -> bool:
@@ -119,7 +127,10 @@ def lacks_device(machine: Machine, name: str) -> bool:
 
 
 def is_fenced(truth: GroundTruth, machine: Machine, name: str) -> bool:
-    """Return whether whatever a machine acquires now in a system must be fenced."""
+    """Return whether whatever a machine acquires now in a system must be fenced.
+
+    It must if the system has had a fence in each configuration of the last `SWITCH` seconds.
+    """
     periods = truth.configs.periods(machine)
     recent = (period.config for period in periods if period.until > truth.world.now - SWITCH)
     return all(

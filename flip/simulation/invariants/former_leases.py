@@ -16,8 +16,9 @@ STORING = 6.0  # seconds for a renewal, and for the deferred write of its lease
 class FormerLeases(WorldObserver):
     """The lease that the time bounds of each exclusive system must allow for.
 
-    A longer lease counts until every machine has run a lower one, undisturbed, for the former
-    retention and `STORING`. A voter that was away or restarts sooner promises it again (E4).
+    A longer lease counts until every machine has run a lower one, undisturbed, for as long as a
+    voter keeps a grant of the former one (`kept`), plus `STORING`. A voter that was away or
+    restarts sooner promises it again (E4).
 
     :param calm: returns the seconds since a fault, process or configuration last changed.
     """
@@ -25,6 +26,7 @@ class FormerLeases(WorldObserver):
     def __init__(self, world: World, calm: Callable[[], float]) -> None:
         self._world = world
         self._calm = calm
+        # By system: the lease that was last seen, and the longer one that still counts.
         self._leases = {name: system.lease for name, system in world.base.systems.items()}
         self._former: dict[str, float] = {}
 
@@ -35,8 +37,9 @@ class FormerLeases(WorldObserver):
     def reconfigured(self, machine: Machine) -> None:
         """Record the longer lease of each system whose lease has changed."""
         for name, system in machine.config.systems.items():
-            before = self._leases.get(name, 0.0)
-            if system.exclusive and before not in (0.0, system.lease):
+            before = self._leases.get(name, 0.0)  # 0 for a new system
+            has_changed = before not in (0.0, system.lease)
+            if system.exclusive and has_changed:
                 self._former[name] = max(before, self.lease(system))
             self._leases[name] = system.lease
 

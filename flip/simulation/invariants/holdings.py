@@ -1,4 +1,4 @@
-"""The invariant for the local state of data points."""
+"""The invariant for the local state of data points: a node keeps a `Holding` for each."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ class LegalHoldings(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
+        # What to check after this step. This dict is a set whose order is deterministic.
         self._machines: dict[Machine, None] = {}
         # The value says whether to wait until the node has received the result of a hook.
         self._points: dict[tuple[Machine, Point], bool] = {}

@@ -11,7 +11,8 @@ class Invariant(WorldObserver):
     """A property that must hold after every step; otherwise a `Violation` ends the run.
 
     An invariant does work only after an event that could violate it. A check that it
-    schedules in the world's agenda raises the violation too, and otherwise returns False.
+    schedules in the world's agenda raises the violation too. Otherwise it returns False, which
+    tells the agenda that the call has changed nothing, and so does not count as a step.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:

@@ -20,10 +20,10 @@ class Isolated(Invariant):
 
     A running node must know that it has no quorum once it has reached the same minority, even with
     indirect probes, for `rotation + ping_timeout * stretch` plus the time in which acks may still
-    arrive, by its own clock. After a further `ping_timeout` and two `down` hooks per concurrency
-    slot, its machine must serve nothing of a system that releases on isolation, unless `down` fails
-    there. The bounds use the largest probe stretch and the slowest clock since the isolation began.
-    They begin only when restarting peers no longer make up its quorum.
+    arrive, by its own clock. After a further `ping_timeout` and the time for the hooks
+    (`queueing`), its machine must serve nothing of a system that releases on isolation, unless
+    `down` fails there. The bounds use the largest probe stretch and the slowest clock since the
+    isolation began. They begin only when restarting peers no longer make up its quorum.
 
     Acks may still arrive because an earlier probe can succeed: packets sent before a partition are
     delivered, and an ack does not show what has happened since. This lasts `2 * ping_timeout`, or
@@ -37,7 +37,7 @@ class Isolated(Invariant):
         self._due = 0.0  # the earliest deadline
         self._since: dict[str, float] = {}  # when each machine's process last changed
         self._stretch: dict[str, int] = {}  # each machine's largest probe stretch while isolated
-        self._pace: dict[str, float] = {}  # real seconds per second of each machine's clock
+        self._slowdown: dict[str, float] = {}  # real seconds per second of each machine's clock
         self._longest_answer = 0.0  # the longest possible wait for an ack so far, in seconds
 
     def process_changed(self, machine: Machine) -> None:
@@ -72,15 +72,16 @@ class Isolated(Invariant):
         """Check a machine that has been isolated for `alone` seconds, and set the next deadline."""
         config = self.truth.configs.slowest
         stretch = machine.beliefs.probe_multiplier
-        pace = 1 / (1 + machine.drift)
-        if alone >= SLACK:  # detection takes longer if local health worsens in the meantime
+        slowdown = 1 / (1 + machine.drift)
+        # Keep the worst values of this isolation; one that has only just begun starts afresh.
+        if alone >= SLACK:
             stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
-            pace = max(pace, self._pace.get(machine.id, pace))
+            slowdown = max(slowdown, self._slowdown.get(machine.id, slowdown))
         self._stretch[machine.id] = stretch
-        self._pace[machine.id] = pace
-        probe = config.ping_timeout * stretch * pace
-        answered = max(2 * config.ping_timeout * pace, min(self._longest_answer, probe))
-        notice_bound = rotation(config) * pace + probe + answered + SLACK
+        self._slowdown[machine.id] = slowdown
+        probe_time = config.ping_timeout * stretch * slowdown
+        last_ack = max(2 * config.ping_timeout * slowdown, min(self._longest_answer, probe_time))
+        notice_bound = rotation(config) * slowdown + probe_time + last_ack + SLACK
         if alone > notice_bound and machine.beliefs.has_quorum:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
@@ -89,13 +90,14 @@ class Isolated(Invariant):
         for system in machine.config.systems.values():
             if system.on_isolation == "release" and not self._hindered(machine, system.name):
                 hooks = queueing(system, (machine,))
-                release_bound = notice_bound + (config.ping_timeout + hooks) * pace
+                release_bound = notice_bound + (config.ping_timeout + hooks) * slowdown
                 held = [datum for name, datum in machine.served if name == system.name]
                 if alone > release_bound and held:
                     raise self.violated(
                         f"{machine.id} still serves {held} after {alone:.3f} s of isolation"
                     )
                 bounds.append(release_bound)
+        # Check again at the next bound; after the last one, keep checking periodically.
         later = [seconds for seconds in bounds if seconds >= alone]
         wait = min(later) - alone if later else config.ping_timeout
         self._due = min(self._due, self.world.now + wait + SLACK)
@@ -106,13 +108,13 @@ class LiveNextOwner(Invariant):
 
     If a node that has quorum and is not leaving starts `down` for a single-owner data point because
     its placement selects a peer, that peer must already serve the data point, be running, or have
-    been running within the last `detection_bound`. A claim by a node that has been dead for longer
-    does not justify a release either.
+    been running within the last `detection_bound` plus one rotation. A claim by a node that has
+    been dead for longer does not justify a release either.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._ended: dict[str, float] = {}
+        self._ended: dict[str, float] = {}  # since when each daemon has been dead or frozen
 
     def process_changed(self, machine: Machine) -> None:
         """Record when each machine stopped running."""
@@ -151,6 +153,6 @@ class LiveNextOwner(Invariant):
         claims = machine.beliefs.rival_claims((call.system, call.datum))
         record = machine.beliefs.record
         claimants = (id for id, phase in claims.items() if phase is not Phase.UNSURE)
-        return any(self._dead_for(id) <= bound for id in claimants) or (
-            record.status == Status.LEAVING or call.system in record.ineligible
-        )
+        if any(self._dead_for(id) <= bound for id in claimants):
+            return True
+        return record.status == Status.LEAVING or call.system in record.ineligible

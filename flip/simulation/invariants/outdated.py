@@ -32,7 +32,8 @@ def rank_of(config: Config) -> Rank:
 
 def supersedes(rank: Rank, config: Config) -> bool:
     """Return whether a peer of this rank makes a node outdated; equal digests never do."""
-    return rank > rank_of(config) and rank[1] != config.digest
+    _, digest = rank
+    return rank > rank_of(config) and digest != config.digest
 
 
 def is_unchanged(own: Config, newer: Config, point: Point) -> bool:
@@ -81,12 +82,13 @@ class QuorumSide:
     def acquirers(self, point: Point) -> list[Machine]:
         """Return the up-to-date servers that can serve, or else the outdated ones that may."""
         name = point[0]
-        worst = EligibilityState.DRAINED if self.outdated else EligibilityState.FIT
+        # Beside outdated nodes, any state better than `failing` can serve (R7).
+        worst_able = EligibilityState.DRAINED if self.outdated else EligibilityState.FIT
         able = [
             machine
             for machine in self.machines
             if name in machine.config.me.systems
-            and machine.eligibility_state(name) <= worst
+            and machine.eligibility_state(name) <= worst_able
             and not machine.leaving
         ]
         up_to_date = [machine for machine in able if machine not in self.outdated]
@@ -103,12 +105,12 @@ class QuorumSide:
         """Return whether a machine has one of the excuses that `Served` lists."""
         name, datum = point
         if datum in self.newest.systems[name].fenced:
-            return True
+            return True  # a lease barrier after a change; not the watchdog `fence`
         if not machine.config.servers.keys() >= {*self.newest.servers_of(name)}:
-            return True
+            return True  # the system has a server that it does not list
         absent = {*machine.config.servers_of(name)} - {peer.id for peer in self.machines}
         if any(machine.beliefs.state(id).present for id in absent):
-            return True
+            return True  # it waits for a server that is not on this side
         if machine in self.outdated and self._yields_to_earlier_release(name):
             return True
         if machine.exclusive(name) and not self._has_voters(machine, point):
@@ -137,16 +139,16 @@ class QuorumSide:
 def _grants(voter: Config, claimant: Config, point: Point) -> bool:
     """Return whether a voter's configuration admits a claimant's request (E9)."""
     name, datum = point
-    wanted = claimant.systems[name]
-    granted = voter.systems.get(name)
+    requested = claimant.systems[name]
+    offered = voter.systems.get(name)
     if (
-        granted is None
-        or voter.id not in granted.voters
+        offered is None
+        or voter.id not in offered.voters
         or claimant.id not in voter.servers_of(name)
     ):
         return False
-    is_open = datum in granted.points and datum not in granted.fenced
-    return is_open and granted.voters == wanted.voters and granted.lease >= wanted.lease
+    is_open = datum in offered.points and datum not in offered.fenced
+    return is_open and offered.voters == requested.voters and offered.lease >= requested.lease
 
 
 def _has_summaries(machine: Machine) -> bool:
@@ -196,7 +198,9 @@ class OnlyUnchanged(Invariant):
         ranks = machine.beliefs.present_ranks()
         if not any(supersedes(rank, machine.config) for rank in ranks):
             self._newest.pop(machine, None)
-        elif machine not in self._newest or self._newest[machine][0] != max(ranks):
+            return
+        known_rank, _ = self._newest.get(machine, (None, None))
+        if known_rank != max(ranks):
             self._newest[machine] = max(ranks), self.world.now
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:

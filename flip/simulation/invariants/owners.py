@@ -1,4 +1,8 @@
-"""Invariants on how many machines serve a data point, for how long, and under which lease."""
+"""Invariants on how many machines serve a data point, for how long, and under which lease.
+
+A `Point` is a system's name and a data point's ID, and a *guard* is the lease watchdog process. The
+scheduled methods return False, which tells the world's agenda that they have changed nothing.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +40,8 @@ class Overlaps(Invariant):
     configuration of each for at most the sum of:
 
     - one round trip;
-    - one `down` hook (the longest well-behaved hook, times the number of rounds that
-      `hook_concurrency` needs for all hooks that one machine may have to run);
+    - twice the time of one machine's hooks (the longest well-behaved hook, times the number of
+      rounds that `hook_concurrency` needs for all data points of the system);
     - the system's `delay`;
     - the time that a slow machine needs for the calls queued when it noticed, and a few more.
 
@@ -70,14 +74,15 @@ class Overlaps(Invariant):
         self.limit: float | None = None
         self._owners: defaultdict[Point, set[str]] = defaultdict(set)
         self._shared: set[Point] = set()  # single-owner data points with several owners
-        self._epoch = -1
-        self._changed = False
+        self._epoch = -1  # the `GroundTruth.epoch` for which `_pairs` was computed
+        self._changed = False  # whether an owner or a configuration has changed since then
         self._pairs: dict[_Pair, float] = {}  # the start time of each overlap
         # The start times of the running hooks, by machine.
         self._hooks: defaultdict[str, dict[Point, float]] = defaultdict(dict)
-        self._aware: dict[_Pair, tuple[float, float]] = {}  # known since when; backlog in seconds
+        # The `_pairs` whose time is running: since when, and the longer `_backlog` at that moment.
+        self._aware: dict[_Pair, tuple[float, float]] = {}
         self._fault_changed = False  # whether a fault started or ended in this step
-        self._lossy = False
+        self._lossy = False  # `GroundTruth.lossy` after the last fault
         self._resent_by = 0.0  # the time by which every lost ping has been resent
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
@@ -164,10 +169,10 @@ class Overlaps(Invariant):
             if pair not in self._aware:
                 self._aware[pair] = now, max(map(self._backlog, (first, second)))
             since_known, backlog = self._aware[pair]
-            known = now - since_known
-            if known > self._bound(pair) + backlog:
+            known_for = now - since_known
+            if known_for > self._bound(pair) + backlog:
                 raise self.violated(
-                    f"{first} and {second} both serve {datum} {known:.3f} s"
+                    f"{first} and {second} both serve {datum} {known_for:.3f} s"
                     " after noticing the conflict"
                 )
 
@@ -191,17 +196,16 @@ class Overlaps(Invariant):
         )
 
     def _cannot_release(self, machine: Machine, datum: str) -> bool:
+        """Return whether a fault or an overrunning hook may hold up a data point's `down`."""
         key = "down", datum
         if key in machine.failing or key in machine.hanging or machine.beliefs.awaits_retry(datum):
             return True
         if machine.services.hindered:
             return True
-        # A hook that started before this time has overrun.
-        latest = self.world.now - machine.hook_time.longest
-        return (
-            bool(machine.running_hooks)
-            and min(self._hooks[machine.id].values(), default=latest) < latest
-        )
+        overrun_if_before = self.world.now - machine.hook_time.longest
+        if not machine.running_hooks:
+            return False
+        return any(began < overrun_if_before for began in self._hooks[machine.id].values())
 
     def _backlog(self, id: str) -> float:
         """Return the seconds that a slow machine needs for its queued calls and a few more."""
@@ -246,6 +250,7 @@ class Neighbours(WorldObserver):
 
 
 def _announces(machine: Machine, call: HookCall) -> bool:
+    """Return whether a hook announces: a service has no address, and flip announces its VIPs."""
     return not (call.hook.provided or machine.is_service(call))
 
 
@@ -268,15 +273,20 @@ class Exclusive(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._owners: defaultdict[Point, set[str]] = defaultdict(set)  # in an exclusive system
+        # Three indexes of the same holdings: those in exclusive systems. Only `_add` and `_drop`
+        # change them.
+        self._owners: defaultdict[Point, set[str]] = defaultdict(set)
         self._holdings_of: defaultdict[str, set[_Holding]] = defaultdict(set)  # by resource
         self._resources: dict[_Holding, frozenset[str]] = {}  # the resources of each holding
+
+        # Subsets of those holdings, from which `_drop` removes them too.
         self._kernel_enforced: set[_Holding] = set()  # by address lifetime or fence
         self._exempt: set[_Holding] = set()  # served while neither flip nor its guard ran
         # The holdings from before their system became exclusive, and when their timer started.
         self._ungranted: dict[_Holding, float] = {}
+
         self._guarded: dict[str, float] = {}  # since when each exempt machine is guarded again
-        self._unguarded_since: dict[Point, float] = {}
+        self._unguarded_since: dict[Point, float] = {}  # the start of each present overlap
         self._unguarded = 0.0  # the seconds of the overlaps that have ended
 
     def reconfigured(self, machine: Machine) -> None:
@@ -297,6 +307,7 @@ class Exclusive(Invariant):
         self.world.schedule(allowed, partial(self._require_grant, machine, point, since))
 
     def _require_grant(self, machine: Machine, point: Point, since: float) -> bool:
+        """End the exemption that `_await_grant` began at `since`, unless it has begun again."""
         if self._ungranted.get((machine.id, point)) == since and machine.running:
             if machine.hindered or machine.guards_starve:
                 self._await_grant(machine, point)
@@ -354,7 +365,8 @@ class Exclusive(Invariant):
             for id, (name, datum) in sorted(self._holdings_of[resource]):
                 system = machine.config.systems.get(name)
                 listed = system is not None and datum in system.points
-                if id == machine.id or (listed and resource in resources(system, datum)):
+                is_current_name = listed and resource in resources(system, datum)
+                if id == machine.id or is_current_name:
                     continue
                 if self._is_bound(id, (name, datum)) and self._is_bound(machine.id, point):
                     raise self.violated(
@@ -363,7 +375,10 @@ class Exclusive(Invariant):
                     )
 
     def process_changed(self, machine: Machine) -> None:
-        """Exempt a machine's data points for as long as neither flip nor its guard runs."""
+        """Exempt a machine's data points for as long as neither flip nor its guard runs.
+
+        Any process event also restarts the machine's `_await_grant` timers.
+        """
         for id, point in list(self._ungranted):
             if id == machine.id:
                 self._await_grant(machine, point)
@@ -386,13 +401,16 @@ class Exclusive(Invariant):
         system = self._system(machine, name)
         rounds = 1 + len(system.data) // system.hook_concurrency
         hooks = 2 * rounds * system.hook_timeout  # a hook of an earlier run may still be running
-        # to evict that run's guard if it is starved of CPU
-        evicted = system.hook_timeout + EVICTION
-        return (evicted + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.slowness
+        # That run's guard must first be evicted if it is starved of CPU.
+        eviction = system.hook_timeout + EVICTION
+        return (eviction + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.slowness
 
     def _end_exemption(self, machine: Machine, name: str, since: float) -> bool:
-        is_hindered = machine.hindered
-        if self._guarded.get(machine.id) == since and not is_hindered:
+        """End a system's exemption on a machine that has been guarded from `since` until now.
+
+        If a fault hinders its hooks at this moment, the exemption stays.
+        """
+        if self._guarded.get(machine.id) == since and not machine.hindered:
             for point in sorted(machine.served):
                 if point[0] == name:
                     self._exempt.discard((machine.id, point))
@@ -467,7 +485,7 @@ class LeaseStability(Invariant):
         system = machine.config.systems[call.system]
         machines = self.world.machines.values()
         involved = (host for host in machines if host is machine or host.id in system.voters)
-        quick = all(host.slowness <= WORK for host in involved)
+        quick = all(host.slowness <= WORK for host in involved)  # `WORK` is the normal speed
         if calm > self.truth.former_leases.lease(system) and not self.truth.lossy and quick:
             raise self.violated(
                 f"{machine.id} releases {call.datum} because its lease was not renewed in time,"

@@ -3,6 +3,10 @@
 A role check passes on the primary of a replicated service. Each acquisition by a new primary begins
 a term. `_History` follows the true results of the checks, and `FollowsPrimary` judges the nodes
 by it.
+
+A check's true result may be open, as while it flaps: `role_passes` then returns None. The check
+*could* pass unless the result is False, and *certainly* passes only if it is True. Each rule uses
+the reading that favours the node. The *owner* is the node that began the latest term.
 """
 
 from __future__ import annotations
@@ -26,11 +30,15 @@ from flip.wire.eligibility import EligibilityState
 from flip.wire.roles import ServiceRole, role_report
 
 STORED = 1.0  # seconds within which a node makes a term durable
+_DRIFT_MARGIN = 1.1  # a node measures `OVERLAP` by its own clock, which may run slow
 
 
 @dataclass
 class _History:
     """What is true of one system; all collections hold machine IDs.
+
+    `owner`, `since`, `settled` and `overlaps` describe one term, and `replace_owner` resets them.
+    `barred`, `served` and `replaced` say whose data may be stale, and `forgive` resets them.
 
     :ivar passed: when each role check could last pass.
     :ivar owner: the machine that acquired last, while its role check has certainly passed since.
@@ -65,6 +73,7 @@ class _History:
         self.replaced.discard(id)
 
     def replace_owner(self, owner: str | None, now: float) -> None:
+        """Begin a term; None means that no machine is certainly the owner."""
         self.owner = owner
         self.since = now
         self.settled = False
@@ -91,8 +100,8 @@ class FollowsPrimary(Invariant):
         super().__init__(world, truth)
         self._histories: dict[str, _History] = {}
         self._resumed: dict[str, float] = {}  # when each machine's process last changed
-        self._disks_lost = 0
-        self._next = 0.0
+        self._disks_lost = 0  # on all machines, as of the last sample
+        self._next = 0.0  # when to sample next
 
     def process_changed(self, machine: Machine) -> None:
         """Allow for check results from before a freeze or a graceful restart."""
@@ -102,7 +111,7 @@ class FollowsPrimary(Invariant):
     def fault(self, text: str, began: bool) -> None:
         """Sample the roles before and after the fault is applied."""
         self._sample()
-        self._next = 0.0
+        self._next = 0.0  # again at the end of this step
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
         """Record an operator's choice, which only `flip move` can put into a record."""
@@ -144,10 +153,13 @@ class FollowsPrimary(Invariant):
         for name, system in systems.items():
             history = before.get(name)
             if history is None or history.settings.role_check != system.role_check:
-                history = _History(system, dict.fromkeys(self.world.machines, self.world.now))
+                # Earlier results are unknown, so each check may just have passed or denied.
+                history = _History(
+                    system, passed=dict.fromkeys(self.world.machines, self.world.now)
+                )
                 history.denied = dict(history.passed)
             elif disks_lost != self._disks_lost:
-                history = _History(system, history.passed, denied=history.denied)
+                history = _History(system, passed=history.passed, denied=history.denied)
             self._histories[name] = history
             self._follow(history)
         self._disks_lost = disks_lost
@@ -171,7 +183,8 @@ class FollowsPrimary(Invariant):
         self._follow_replacements(history)
         self._follow_demotions(history, results.keys())
         listing = (machine for machine in self.truth.running() if name in machine.config.me.systems)
-        if history.owner not in passing or any(machine.id not in results for machine in listing):
+        runs_different_check = (machine.id not in results for machine in listing)
+        if history.owner not in passing or any(runs_different_check):
             history.replace_owner(None, now)
         if history.owner is not None:
             self._follow_owner(history, history.owner, results.keys(), passing)
@@ -188,20 +201,21 @@ class FollowsPrimary(Invariant):
         together = [id for id in servers if self._in_touch(id, owner_id)]
         history.overlaps = {id: history.overlaps.get(id, now) for id in together if id in passing}
         for id in together:
-            settled = self._notice_time(history, self.world[id]) + self.truth.settling
-            if now - history.overlaps.get(id, now) > OVERLAP * 1.1 + settled:  # clocks drift
+            time_to_learn = self._notice_time(history, self.world[id]) + self.truth.settling
+            if now - history.overlaps.get(id, now) > OVERLAP * _DRIFT_MARGIN + time_to_learn:
                 history.barred.add(id)
 
     def _follow_replacements(self, history: _History) -> None:
         """Record which owners a majority knows of, and which former ones they have replaced."""
         now = self.world.now
         name = history.settings.name
-        witnesses = [machine for machine in self.truth.running() if machine.disk.working]
+        reporters = [machine for machine in self.truth.running() if machine.disk.working]
         owners = {
             machine.id: machine.beliefs.role_report(machine.id, name).term.owner
-            for machine in witnesses
+            for machine in reporters
         }
         votes = Counter(owners.values())
+        # The machines that serve, and that both they themselves and a majority name as the owner.
         history.known = {
             id: history.known.get(id, now)
             for id, owner in owners.items()
@@ -232,13 +246,18 @@ class FollowsPrimary(Invariant):
                 history.denied[id] = self.world.now
             if machine.node is None:
                 continue
+            # A standby result clears a node only beside a primary (R11). With the `standby`
+            # setting it is enough alone, unless the node is known to be stale.
             conclusive = check.standby is not None and id not in history.replaced | history.barred
             counts = conclusive or any(_primaries_known_to(machine, name))
             if self._may_be_standby(history, machine) and counts:
                 history.forgive(id)
 
     def _may_be_standby(self, history: _History, machine: Machine) -> bool:
-        """Return whether a node can still be acting on a result that counts as a standby."""
+        """Return whether a node can still be acting on a result that counts as a standby.
+
+        For a node that is not running, this also extends that time.
+        """
         if machine.id not in history.denied:
             return False
         denied = history.denied[machine.id]
@@ -268,8 +287,9 @@ class FollowsPrimary(Invariant):
         if latest.appointed and latest.owner != machine.id:
             return  # `flip move` has just run on this node
         if any(beliefs.role_report(id, name).term > own_term for id in beliefs.peers):
-            return
-        if not set(_primaries_known_to(machine, name)) - history.replaced - history.barred:
+            return  # it knows of a later owner
+        successors = set(_primaries_known_to(machine, name)) - history.replaced - history.barred
+        if not successors:
             raise self.violated(f"{machine.id} gives up {name} without an answer or a successor")
 
     def _in_touch(self, id: str, owner: str) -> bool:
@@ -285,7 +305,8 @@ class FollowsPrimary(Invariant):
         """Return the seconds for a check's result to change; stalls may excuse `fall` failures."""
         assert history.settings.role_check is not None
         bound = 2 * diagnosis_bound(history.settings.role_check)
-        return bound / (1 + min(machine.drift, 0.0)) + CALLS * machine.slowness
+        clock_rate = 1 + min(machine.drift, 0.0)  # a fast clock does not shorten the bound
+        return bound / clock_rate + CALLS * machine.slowness
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check an acquisition, or the release by an owner that still passes."""
@@ -303,13 +324,16 @@ class FollowsPrimary(Invariant):
             return
         self._check_acquisition(history, machine, call.datum)
         history.appointed.discard(id)
+        # No term begins while an operator's choice is pending, or by a node that sees no peers.
         if id != history.owner and not history.appointed and not machine.blind:
             history.replace_owner(id, self.world.now)
 
     def _check_acquisition(self, history: _History, machine: Machine, datum: str) -> None:
+        """Check that a node is primary, is not stale, and does not displace a settled owner."""
         id = machine.id
         owner = history.owner
         passed = history.passed.get(id, -math.inf)
+        # A result from before a freeze or a graceful restart ages only from when the node resumed.
         if machine.beliefs.adopted_resources or id in history.passed:
             passed = max(passed, self._resumed.get(id, passed))
         if self.world.now - passed > self._notice_time(history, machine):

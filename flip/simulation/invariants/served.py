@@ -1,4 +1,9 @@
-"""The availability invariant: every data point that can be served has an eligible owner."""
+"""The availability invariant: every data point that can be served has an eligible owner.
+
+Every `PACE` seconds, `Served` lists the *problems* of the *side*, which is the connected quorum. A
+problem is a data point and a text, such as `UNSERVED` or "on both a and b". One that lasts longer
+than its bound without an excuse is a violation. A `Point` is a system's name and a data point's ID.
+"""
 
 from __future__ import annotations
 
@@ -80,14 +85,17 @@ class Served(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._prevailing = world.base  # the configuration that counts
+        # The side's newest configuration at the last check, and its data points by system.
+        self._prevailing = world.base
         self._points = _points(world.base)
-        self._since: dict[tuple[Point, str], float] = {}  # start time of each of `_problems`
+        # The start time of each problem. A check keeps only those that it finds again without an
+        # excuse, so an excuse restarts the timer.
+        self._since: dict[tuple[Point, str], float] = {}
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
         self._sides: dict[frozenset[str], float] = {}  # when each was last the quorum
         self._members: list[object] = []  # the connected nodes and their digests
-        self._members_changed = 0.0
-        self._next = 0.0
+        self._members_changed = 0.0  # when `_members` last changed
+        self._next = 0.0  # when to check next
 
     def reconfigured(self, machine: Machine) -> None:
         """Restart the timers of the systems that a running node's change concerns."""
@@ -95,13 +103,13 @@ class Served(Invariant):
             return
         before = self.truth.configs.previous(machine)
         after = machine.config
-        same = {
+        unchanged = {
             name for name, system in after.systems.items() if before.systems.get(name) == system
         }
         self._since = {
             (point, problem): since
             for (point, problem), since in self._since.items()
-            if point[0] in same and before.digest == after.digest
+            if point[0] in unchanged and before.digest == after.digest
         }
 
     def process_changed(self, machine: Machine) -> None:
@@ -125,7 +133,8 @@ class Served(Invariant):
 
     def _check_all(self) -> None:
         now = self.world.now
-        machines = [] if self.truth.lossy or now < self.truth.arrived else self._side()
+        is_unreliable = self.truth.lossy or now < self.truth.arrived
+        machines = [] if is_unreliable else self._side()
         before = self._since
         self._since = {}
         members: list[object] = [(machine.node, machine.config.digest) for machine in machines]
@@ -172,6 +181,7 @@ class Served(Invariant):
             yield from self._wrong_owners(side, name)
 
     def _may_be_unserved(self, side: QuorumSide, point: Point) -> bool:
+        """Return whether the nodes are right to leave a data point without an owner."""
         return (
             self._is_in_conflict(point, side.machines)
             or self._awaits_absent_holder(point, side.machines)
@@ -192,7 +202,7 @@ class Served(Invariant):
             and machine.eligibility_state(name) is EligibilityState.FIT
             and not machine.leaving
         }
-        lowest = min(penalties.values(), default=0)
+        lowest_penalty = min(penalties.values(), default=0)
         for machine in machines:
             state = machine.eligibility_state(name)
             for datum in machine.held(name):
@@ -202,7 +212,7 @@ class Served(Invariant):
                         yield point, f"on unhealthy node {machine.id}"
                 elif state is not EligibilityState.FIT:
                     yield point, f"on ineligible node {machine.id}"
-                elif penalties.get(machine.id, 0) > lowest:
+                elif penalties.get(machine.id, 0) > lowest_penalty:
                     yield point, f"on demoted node {machine.id}"
                 if datum in owners and _read_each_other(owners[datum], machine):
                     yield point, f"on both {owners[datum].id} and {machine.id}"
@@ -236,7 +246,7 @@ class Served(Invariant):
         )
 
     def _last_together(self, *ids: str) -> float:
-        """Return when some machines were last part of the same quorum."""
+        """Return when some machines were last part of the same quorum; 0 if never."""
         return max((at for side, at in self._sides.items() if side.issuperset(ids)), default=0.0)
 
     def _has_former_name(self, point: Point, outdated: Collection[Machine]) -> bool:
@@ -263,14 +273,20 @@ class Served(Invariant):
             return False
         foreign_hosts = self.world.foreign_hosts
         machines = self.world.machines.values()
-        return any(self._systems_with_resource(other, point) for other in machines) or any(
+        if any(self._systems_with_resource(other, point) for other in machines):
+            return True
+        return any(
             address.ip in foreign_hosts
             for machine in side
             for address in machine.placement.addresses_of(point)
         )
 
     def _side(self) -> Collection[Machine]:
-        """Return the machines of the quorum side if they all see every other node as down."""
+        """Return the machines of the quorum side once they see every other node as down.
+
+        The result is empty until then. A node that too few of them list cannot be voted down, and
+        is not awaited.
+        """
         machines = self.world.machines
         ids = self.truth.quorum_side()
         side = [machines[id] for id in ids]
@@ -298,8 +314,9 @@ class Served(Invariant):
             for machine in acquirers
             if self.truth.isolated(machine.id) or side.is_obstructed(machine, point)
         ]
-        is_selected = any(machine.beliefs.wants(point) for machine in excused)
-        return len(excused) < len(acquirers) and not is_selected
+        # If an excused node's placement selects that node, the others may be waiting for it.
+        awaits_excused = any(machine.beliefs.wants(point) for machine in excused)
+        return len(excused) < len(acquirers) and not awaits_excused
 
     def _awaits_rollout(self, side: QuorumSide, point: Point, problem: str) -> bool:
         """Return whether a new revision may still be spreading to the outdated nodes."""
@@ -320,19 +337,18 @@ class Served(Invariant):
             guard.frozen for guard in machine.guards.values()
         ):
             return True
-        # a hook started before this time is hung
-        latest = self.world.now - machine.hook_time.longest
+        hung_if_before = self.world.now - machine.hook_time.longest
         return any(
             id == machine.id and point[0] == system.name and beliefs.is_running_hook(point)
             for (id, point), began in self._hooks.items()
-            if began < latest
+            if began < hung_if_before
         )
 
     def _bound(self, system: System, side: Collection[Machine]) -> float:
         """Return the seconds for which a problem may last."""
         lease = 0.0
         addressing = system.addressing
-        if system.exclusive:
+        if system.exclusive:  # voters keep a grant somewhat longer than the lease
             lease = kept(self.truth.former_leases.lease(system))
         elif addressing is not None and addressing.wait_for_lease:
             lease = addressing.kernel_lease + longest_delay(addressing.kernel_lease)
@@ -343,7 +359,7 @@ class Served(Invariant):
 
 
 def _is_left_alone(machine: Machine, point: Point) -> bool:
-    """Return whether a paused node holds a data point whose resource is a program's."""
+    """Return whether a paused node holds a data point without a VIP, which it need not restore."""
     name, datum = point
     if name not in machine.check_faults.paused or machine.config.systems[name].provider:
         return False

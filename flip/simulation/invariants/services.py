@@ -1,7 +1,11 @@
 """Invariants for services, judged by the state of each unit on each host.
 
 A service is a stack of systemd units, with the data point's VIPs on top. In `unit_changed`, `call`
-is the hook that has caused the change; it is None for a fault or an operator.
+is the hook that has caused the change; it is None for a fault or an operator. A *guard* is the
+lease watchdog process. A `Point` is a system's name and a data point's ID.
+
+The `_verify` methods run from the world's agenda. They raise a violation, or return False to tell
+the agenda that they have changed nothing.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from flip.simulation.world import World
 from flip.wire.claims import Phase
 
 SLACK = 1.0  # seconds allowed for scheduling delays
+_INTERVAL_MARGIN = 1.1  # maximum ratio of the actual to the nominal time between verifications
 
 
 class ServiceOrder(Invariant):
@@ -39,9 +44,10 @@ class ServiceOrder(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
+        # The first item of each pair is a machine's ID.
         self._damaged: set[tuple[str, Point]] = set()  # a unit has crashed, hung or been stopped
         self._abandoned: set[tuple[str, Point]] = set()  # released by the guard on its own
-        self._orphans: set[tuple[str, str]] = set()  # the guards whose daemon has died
+        self._orphans: set[tuple[str, str]] = set()  # by name, the guards whose daemon has died
 
     def process_changed(self, machine: Machine) -> None:
         """Record the guards that outlive their daemon."""
@@ -54,9 +60,9 @@ class ServiceOrder(Invariant):
         if call.event == "down" and not call.hook.provided:
             system = self.truth.configs.system(machine, call.system)
             guarded = system is not None and system.exclusive
-            alone = not machine.running or machine.beliefs.lease_expired(point)
+            daemon_cannot_renew = not machine.running or machine.beliefs.lease_expired(point)
             is_orphan = (machine.id, machine.guard_lock_holder) in self._orphans
-            if guarded and (alone or is_orphan):
+            if guarded and (daemon_cannot_renew or is_orphan):
                 self._abandoned.add((machine.id, point))
             else:
                 self._abandoned.discard((machine.id, point))
@@ -69,10 +75,13 @@ class ServiceOrder(Invariant):
             return
         if call is None:
             by_hand = unit.state is UnitState.DEACTIVATING
-            if unit.hung or by_hand or (unit.state is UnitState.FAILED and not unit.leftover):
+            # A failed unit with leftover processes is the result of a failed stop.
+            crashed = unit.state is UnitState.FAILED and not unit.leftover
+            if unit.hung or by_hand or crashed:
                 self._damaged.add((machine.id, point))
             return
-        if (call.system, call.datum) != point and not _remembers(machine):
+        ran_for_former_point = (call.system, call.datum) != point
+        if ran_for_former_point and not _remembers(machine):
             return
         if unit.state is UnitState.ACTIVATING:
             self._check_start(machine, unit, point)
@@ -103,25 +112,33 @@ class ServiceOrder(Invariant):
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         """Forget the damage of a data point that has been repaired or released."""
         point = call.system, call.datum
-        ended = self._damaged and good and not call.hook.provided and call.event != "check"
-        if ended and (call.event == "down" or machine.service_works(point)):
+        if not self._damaged or not good:
+            return
+        if call.hook.provided or call.event == "check":
+            return  # neither the VIPs' hook nor a verification changes a unit
+        if call.event == "down" or machine.service_works(point):
             self._damaged.discard((machine.id, point))
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
-        """Check that a VIP comes up on top of its whole service."""
+        """Check that a VIP comes up on top of its whole service, unless that is damaged."""
         if not has or (machine.id, point) in self._damaged:
             return
+        # The stack with which the units were started counts; without any, the configured one.
         stacks = (unit.stack for unit in machine.services.of(point))
         system = machine.config.systems.get(point[0])
         stack = next(stacks, () if system is None else units_of(system, point[1]))
         missing = [name for name in stack if not machine.services[name].works]
-        if missing and not machine.placement.gone(point) and not self._outdated(machine, point):
+        if (
+            missing
+            and not machine.placement.gone(point)
+            and not self._predates_service(machine, point)
+        ):
             raise self.violated(f"{machine.id} adds the VIP of {point[1]} without {missing[0]}")
 
-    def _outdated(self, machine: Machine, point: Point) -> bool:
+    def _predates_service(self, machine: Machine, point: Point) -> bool:
         """Return whether a VIP was acquired before its system had a service, and awaits release."""
-        without = machine.node is not None and machine.beliefs.is_outdated(point)
-        return without and not machine.services.of(point)
+        awaits_release = machine.node is not None and machine.beliefs.is_outdated(point)
+        return awaits_release and not machine.services.of(point)
 
 
 def _remembers(machine: Machine) -> bool:
@@ -135,8 +152,9 @@ class ExclusiveParts(Invariant):
     """In an exclusive system, a unit never runs on two hosts, and neither does a VIP above one.
 
     A unit is known by its name, whatever the system, the data point and the other units are called.
-    It has the exemptions of `Exclusive`, and does not count if an operator has started it. A VIP is
-    exempt only if it was held when its system became exclusive.
+    It does not count if an operator has started it, and it has both exemptions of `Exclusive`: a
+    host that ran neither flip nor a guard, and a hold from before the system became exclusive. A
+    VIP has only the second, because the kernel expires it.
     """
 
     def __init__(self, world: World, truth: GroundTruth, exclusive: Exclusive) -> None:
@@ -152,10 +170,14 @@ class ExclusiveParts(Invariant):
         hosts = [
             host.id
             for host in self.world.machines.values()
-            if (there := host.services[unit.name].point) and self._exclusive.binds(host.id, there)
+            if self._runs_without_exemption(host, unit.name)
         ]
         if len(hosts) > 1:
             raise self.violated(f"split brain: {' and '.join(hosts)} run {unit.name}")
+
+    def _runs_without_exemption(self, host: Machine, unit: str) -> bool:
+        point = host.services[unit].point  # None unless flip has started the unit
+        return point is not None and self._exclusive.binds(host.id, point)
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Check the other hosts when a VIP comes up above a service."""
@@ -176,7 +198,8 @@ class PatientStart(Invariant):
 
     Exempt is a hook that ends with its daemon or guard, or within a lease of any fault or change,
     or while packets are lost or a machine is slow, all of which may cost the lease. So is a
-    node that must release the whole system, or whose data point is reassigned or outdated.
+    node that is leaving or must release the whole system, or whose data point is reassigned, must
+    be released because of a change, or is being acquired by a peer with a newer revision.
     """
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
@@ -198,6 +221,7 @@ class PatientStart(Invariant):
             return False
         if self._is_taken_under_newer_revision(machine, point):
             return False
+        # `WORK` is the time that a call takes on a machine that is not slow.
         if any(host.slowness > WORK for host in self.world.machines.values()):
             return False
         # A system that has just ceased to be exclusive is released under its former lease.
@@ -221,11 +245,15 @@ class ServiceRestarted(Invariant):
 
     It has one `check_interval` for each failure that `verify` needs, one more, and `SLACK`. The
     time restarts with any fault or change, while a hook for the data point runs or awaits a retry,
-    and while the node may not act or is paused.
+    and while the node is frozen, is leaving, may not act or is paused. Nothing is required while
+    the machine's jobs may fail or be slow, nor once the node has exited or ceased to hold the data
+    point.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
+        # When the time of each watched data point last restarted. Each entry has exactly one
+        # pending `_verify`.
         self._since: dict[tuple[Machine, Point], float] = {}
 
     def unit_changed(
@@ -238,7 +266,9 @@ class ServiceRestarted(Invariant):
             self._since[machine, point] = self.world.now
 
     def _verify(self, machine: Machine, point: Point) -> bool:
-        system = machine.config.systems.get(point[0])
+        """End the watch, or check the time limit and schedule the next call."""
+        name, datum = point
+        system = machine.config.systems.get(name)
         now = self.world.now
         if system is None or machine.node is None or machine.service_is_whole(point):
             del self._since[machine, point]
@@ -247,16 +277,18 @@ class ServiceRestarted(Invariant):
         if beliefs.claim(point) is not Phase.HELD:
             del self._since[machine, point]
             return False
-        busy = beliefs.is_running_hook(point, "alive") or beliefs.awaits_retry(point[1])
+        busy = beliefs.is_running_hook(point, "alive") or beliefs.awaits_retry(datum)
         if busy or not machine.running or not beliefs.may_act or machine.leaving:
             self._since[machine, point] = now
-        if point[0] in machine.check_faults.paused:
+        if name in machine.check_faults.paused:
             self._since[machine, point] = now
         check = system.verify_check
-        rounds = 2 if check is None else check.fall + 1
-        bound = rounds * system.check_interval * 1.1 + SLACK + CALLS * machine.slowness
+        failures_needed = 1 if check is None else check.fall
+        rounds = failures_needed + 1
+        slow_calls = CALLS * machine.slowness
+        bound = rounds * system.check_interval * _INTERVAL_MARGIN + SLACK + slow_calls
         waited = min(now - self._since[machine, point], self.truth.calm)
         if waited > bound and not machine.services.hindered:
-            raise self.violated(f"{machine.id} has not restarted {point[1]} for {waited:.3f} s")
+            raise self.violated(f"{machine.id} has not restarted {datum} for {waited:.3f} s")
         self.world.schedule(PACE, partial(self._verify, machine, point))
         return False

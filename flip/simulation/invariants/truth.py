@@ -1,4 +1,8 @@
-"""The actual state of a simulated world, regardless of what its nodes believe."""
+"""The actual state of a simulated world, regardless of what its nodes believe.
+
+The invariants read it to decide whether a rule applies, and how long a node may take (a *bound*).
+A `Point` is a system's name and a data point's ID. Times are those of `World.now`.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +15,7 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config.values import System
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
+from flip.membership.probe import TRIES
 from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.configurations import Configurations, resources
@@ -26,7 +31,10 @@ from flip.wire.messages import RESTART_GRACE, Record, RestartState
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
 CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
-DRIFT = 0.05  # the most by which a clock runs slow
+DRIFT = 0.05  # the most by which a clock runs slow, as a fraction
+_SCHEDULING = 1.0  # seconds of `GroundTruth.settling` that allow for scheduling delays
+_QUEUED_STAGES = 3  # the stages that precede a data point's `alive`; see `queueing`
+_NO_EPOCH = -1  # differs from every `GroundTruth.epoch`, so the first use fills the cache
 
 
 class GroundTruth(WorldObserver):
@@ -56,21 +64,27 @@ class GroundTruth(WorldObserver):
         self.changed = 0.0
         self.arrived = 0.0
         self.epoch = 0
-        self._network_changes = world.network.changes
+        self._network_changes = world.network.changes  # its value after the last step
+
+        # A cache that `neighbours` rebuilds when `epoch` has changed.
+        self._masks_epoch = _NO_EPOCH
         self._bits: dict[str, int] = {}  # each machine's bit in a mask
-        self._neighbours: dict[str, int] = {}  # the cached results of `neighbours`
         self._running = 0  # the mask of the running machines
-        self._masks_epoch = -1  # the epoch for which the masks above are valid
-        # the machines each one reaches, as of epoch `_quorum_epoch`
-        self._reached: dict[str, int] = {}
-        self._needed: dict[str, int] = {}  # how many each must reach for quorum, in that epoch
-        self._since: dict[str, float] = {}  # when `_reached` or `_needed` last changed
-        self._quorum_epoch = -1
+        self._neighbours: dict[str, int] = {}  # the results so far
+
+        # A cache that `_evaluate` rebuilds when `epoch` has changed, at the latest after the step.
+        self._quorum_epoch = _NO_EPOCH
+        self._reached: dict[str, int] = {}  # the mask of the machines that each one reaches
+        self._needed: dict[str, int] = {}  # how many each must reach for quorum
+        self._reach_since: dict[str, float] = {}  # when either of the two last changed
+
+        # The state of `stretch`.
         self._stretched_until = 0.0  # when the last probe lengthened by a health score can end
-        self._next = 0.0  # when to check the local health scores next
+        self._next_health_check = 0.0
+
+        # The state of `together`.
         self._running_since: dict[str, float] = {}  # without interruption, by machine
-        # Since when the partitions are unchanged, and no packet was lost or late.
-        self._connected_since = 0.0
+        self._connected_since = 0.0  # no partition has changed, and no packet was lost or late
 
     def fault(self, text: str, began: bool) -> None:
         """Record that a fault is about to start or end."""
@@ -106,14 +120,15 @@ class GroundTruth(WorldObserver):
             self._evaluate()
         if now >= self.configs.expires:
             self._expire_timings()
-        if now >= self._next:
-            self._next = now + PACE
+        if now >= self._next_health_check:
+            self._next_health_check = now + PACE
             if any(
                 machine.node and machine.beliefs.probe_multiplier > 1 for machine in self.running()
             ):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
 
     def _expire_timings(self) -> None:
+        """Drop the timings of former configurations, whose short timeouts can make acks late."""
         was_lossy = self.lossy
         self.configs.update()
         if was_lossy and not self.lossy:  # no bound has been running
@@ -136,7 +151,7 @@ class GroundTruth(WorldObserver):
         An ack is late if network latency or a slow machine delays it past the next of a probe's six
         attempts.
         """
-        late = self.answer_time > self.configs.shortest_timeout / 6
+        late = self.answer_time > self.configs.shortest_timeout / TRIES
         return self.world.network.loss > 0 or late
 
     @property
@@ -167,7 +182,7 @@ class GroundTruth(WorldObserver):
         """
         slowest = self.configs.slowest
         delay = self.configs.delay
-        return rotation(slowest) + slowest.ping_timeout * self.stretch + 2 * delay + 1.0
+        return rotation(slowest) + slowest.ping_timeout * self.stretch + 2 * delay + _SCHEDULING
 
     @property
     def round_trip(self) -> float:
@@ -175,7 +190,11 @@ class GroundTruth(WorldObserver):
         return 2 * self.world.network.latency.longest
 
     def single(self, point: Point, *machines: Machine) -> bool:
-        """Return whether these machines, or all, are configured for one owner of a data point."""
+        """Return whether machines are configured for a single owner of a data point.
+
+        :param machines: the machines that count; all if none is given. Those that have never had
+            the system are ignored, and the result is False if none has.
+        """
         systems = (
             self.configs.system(machine, point[0])
             for machine in machines or self.world.machines.values()
@@ -198,7 +217,11 @@ class GroundTruth(WorldObserver):
         return self.passes(one, two) and self.passes(two, one)
 
     def together(self, one: str, two: str) -> float:
-        """Return the seconds for which two machines have continuously run and been connected."""
+        """Return the seconds for which two machines have continuously run and been connected.
+
+        Any change of the partitions restarts the time, even one between other machines. The result
+        is 0 while packets can be lost, and may be negative until the late ones have arrived.
+        """
         if self.lossy or not {one, two} <= self._running_since.keys() or not self.mutual(one, two):
             return 0.0
         return self.world.now - max(
@@ -232,11 +255,17 @@ class GroundTruth(WorldObserver):
         return (id for id, machine in self.world.machines.items() if machine.running)
 
     def ids(self, bits: int) -> list[str]:
-        """Return the IDs of the machines in a mask, in order."""
+        """Return the IDs of the machines in a mask, in order.
+
+        :param bits: a result of `neighbours` or `reached` in this epoch; they assign the bits.
+        """
         return [id for id, bit in self._bits.items() if bits & bit]
 
     def reached(self, id: str) -> int:
-        """Return the mask of `neighbours`, extended by indirect probes (ping-req)."""
+        """Return the mask of `neighbours`; if that is no quorum, add their neighbours.
+
+        A node reaches those by indirect probes (ping-req).
+        """
         near = self.neighbours(id)
         if near.bit_count() >= max(self.world.machines[id].config.quorum, self.world.needed(id)):
             return near  # already a quorum, so more would change nothing
@@ -253,14 +282,14 @@ class GroundTruth(WorldObserver):
         return self._missing(id) > 0
 
     def _missing(self, id: str) -> int:
-        """Return how many more machines one would have to reach for quorum."""
+        """Return how many more machines one needs for quorum; `_evaluate` must be up to date."""
         machine = self.world.machines[id]
         confirmed = len(machine.beliefs.confirmed_down) if machine.node is not None else 0
         return self._needed[id] - self._reached[id].bit_count() - confirmed
 
     def alone(self, id: str) -> float:
         """Return the seconds a machine has been isolated with the same peers; 0 with quorum."""
-        return self.world.now - self._since[id] if self.isolated(id) else 0.0
+        return self.world.now - self._reach_since[id] if self.isolated(id) else 0.0
 
     def noticeably_alone(self, id: str) -> float:
         """Return `alone`, without the time in which restarting peers made up the machine's quorum.
@@ -272,10 +301,11 @@ class GroundTruth(WorldObserver):
         reached = self.ids(self._reached[id])
         missing = self._missing(id)
         waits = self.restarts.waits(self.world.machines[id])
-        ends = sorted(end for peer, end in waits.items() if peer not in reached)
+        ends = [end for peer, end in waits.items() if peer not in reached]
+        latest_first = sorted(ends, reverse=True)
         # The quorum lasts until fewer than `missing` grace periods are still running.
-        excused = ends[-missing] if len(ends) >= missing else 0.0
-        return self.world.now - max(self._since[id], excused)
+        excused_until = latest_first[missing - 1] if len(ends) >= missing else 0.0
+        return self.world.now - max(self._reach_since[id], excused_until)
 
     def _evaluate(self) -> None:
         """Recompute whom each machine reaches, and how many it needs for quorum."""
@@ -286,17 +316,22 @@ class GroundTruth(WorldObserver):
             if (self._reached.get(id), self._needed.get(id)) != (reached, needed):
                 self._reached[id] = reached
                 self._needed[id] = needed
-                self._since[id] = self.world.now
+                self._reach_since[id] = self.world.now
 
     def can_declare_down(self, id: str, member: str, side: Iterable[str]) -> bool:
-        """Return False if too few machines of a side still list a member to convince this one."""
+        """Return whether a side can cast the failure votes that node `id` needs against a member.
+
+        Only a machine whose configuration lists the member votes. If all do, the result is True
+        whatever the size of the side.
+        """
         listing = [member in self.world.machines[voter].config.servers for voter in side]
         return all(listing) or sum(listing) >= self.world.needed(id)
 
     def quorum_side(self) -> list[str]:
         """Return a quorum of machines that reach each other and no other machine, or [].
 
-        A machine whose own server list needs a larger quorum does not count: it cannot vote (D3).
+        Only the first machine that reaches enough others is tried. A machine whose own server list
+        needs a larger quorum is in the result, but does not count: it cannot vote (D3).
         """
         for id in self._ids_running():
             side = self.neighbours(id)
@@ -335,6 +370,7 @@ class GracePeriods:
             elif not _announces(before):
                 self._deadlines[machine] = machine.clock.seconds() + RESTART_GRACE
             return
+        # The change concerns a peer: it ends the wait, or a new announcement begins one.
         waits = self._waits.setdefault(machine, {})
         now = self._world.now
         if not _announces(record) or change.state is not State.ALIVE:
@@ -375,7 +411,7 @@ class PromisedLeases(WorldObserver):
     def __init__(self, world: World, configs: Configurations) -> None:
         self._world = world
         self._configs = configs
-        self._former: dict[tuple[Machine, Point], float] = {}
+        self._former: dict[tuple[Machine, Point], float] = {}  # the longer leases that still count
         self._disturbed: dict[Machine, float] = {}  # when each last may have been unable to renew
 
     def lease(self, machine: Machine, point: Point) -> float:
@@ -414,11 +450,15 @@ class PromisedLeases(WorldObserver):
         self._disturbed |= dict.fromkeys(refusing, self._world.now)
 
     def _await(self, machine: Machine, point: Point) -> None:
+        """Schedule `_end` for one configured lease from now."""
         if (lease := self._configured(machine, point)) < math.inf:
             self._world.schedule(lease, partial(self._end, machine, point, self._world.now))
 
     def _end(self, machine: Machine, point: Point, since: float) -> bool:
-        """Forget a former lease if the node has renewed undisturbed, or else wait again."""
+        """Forget a former lease if the node has renewed undisturbed, or else wait again.
+
+        :returns: False, which tells the agenda that the world has not changed.
+        """
         if self._disturbed[machine] <= since and holds(machine, point) and not machine.failing:
             self._former.pop((machine, point), None)
         elif (machine, point) in self._former:
@@ -448,11 +488,12 @@ class UnleasedHolds(WorldObserver):
     def __init__(self, world: World, configs: Configurations) -> None:
         self._world = world
         self._configs = configs
-        self._until: defaultdict[str, dict[Point, float]] = defaultdict(dict)  # by machine
-        self._started: dict[str, float] = {}
+        # By machine, the last time with such a reason; infinite while the hold lasts.
+        self._until: defaultdict[str, dict[Point, float]] = defaultdict(dict)
+        self._started: dict[str, float] = {}  # each machine's last event while its daemon ran
 
     def process_changed(self, machine: Machine) -> None:
-        """Record a start, at which a node may claim anything."""
+        """Record a start, at which a node may claim anything; other events count as one too."""
         if machine.running:
             self._started[machine.id] = self._world.now
 
@@ -486,20 +527,21 @@ def queueing(system: System, machines: Iterable[Machine]) -> float:
     """Return the maximum seconds that a data point waits for its system's hooks on `machines`.
 
     `hook_concurrency` hooks run at once, and every other data point may have a hook queued ahead in
-    each stage: hooks still running, `down` on the previous owner, `down` for what the new owner
-    must release, and then `alive`. The hooks of a group run in sequence and share one
-    `hook_timeout`. A system of nothing but VIPs has no hooks.
+    each of three stages before `alive`: hooks still running, `down` on the previous owner, and
+    `down` for what the new owner must release. `alive` has no stage of its own, but each stage has
+    a spare round. The hooks of a group run in sequence and share one time limit. A system of
+    nothing but VIPs has no hooks.
     """
     if not system.runs_programs:
         return 0.0
     members = max((len(point.members) for point in system.special.values()), default=1)
     longest = max((_longest(machine, system) for machine in machines), default=0.0)
     rounds = 1 + math.ceil(len(system.data) / system.hook_concurrency)
-    return 3 * rounds * min(members * longest, system.time_limit)
+    return _QUEUED_STAGES * rounds * min(members * longest, system.time_limit)
 
 
 def _longest(machine: Machine, system: System) -> float:
     """Return the maximum seconds that one hook takes on a machine."""
-    if system.units:
+    if system.units:  # `alive` may stop each unit before it starts it
         return machine.hook_time.longest + 2 * len(system.units) * JOB_TIME.longest
     return system.hook_timeout if machine.slow else machine.hook_time.longest
