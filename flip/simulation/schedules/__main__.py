@@ -34,7 +34,7 @@ def main(arguments: list[str] | None = None) -> int:
         print(generator(options.seed))
         print(play(generator(options.seed)))
         return 0
-    progress = Progress(options.first, options.first)
+    progress = Progress(first=options.first, next=options.first)
     if options.state is not None and options.state.exists():
         progress = Progress.load(options.state)
     try:
@@ -54,6 +54,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
+    # The description is the module's docstring without its first paragraph.
     parser = argparse.ArgumentParser(
         prog="python -m flip.simulation.schedules", description=(__doc__ or "").split("\n\n", 1)[1]
     )

@@ -115,8 +115,8 @@ def play_seeds(seeds: range, generator: Generator = generate) -> Tally:
         except Violation as violation:
             tally.failures.append(BrokenSchedule(seed, violation.invariant, str(violation)))
             continue
-        second = int(outcome.recovery) + 1
-        tally.recoveries[second] = tally.recoveries.get(second, 0) + 1
+        rounded_up = int(outcome.recovery) + 1
+        tally.recoveries[rounded_up] = tally.recoveries.get(rounded_up, 0) + 1
         tally.overlap = max(tally.overlap, outcome.overlap)
         tally.unguarded += outcome.unguarded
         tally.simulated += outcome.simulated
@@ -157,6 +157,6 @@ def keep(failure: BrokenSchedule, directory: Path, generator: Generator = genera
     """Shrink a failing schedule, save it for the test suite to replay, and return its path."""
     short = shrink(generator(failure.seed))
     path = directory / f"seed-{failure.seed}.json"
-    first = failure.report.splitlines()[0]
-    replace(short, description=f"Found at random: {first}").save(path)
+    summary = failure.report.splitlines()[0]
+    replace(short, description=f"Found at random: {summary}").save(path)
     return path

@@ -67,8 +67,9 @@ def changing(
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
     holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
     if services and "units" in main_system(dict(schedule.config)):  # so that releases overlap
-        stop = QUICK_STOP if rng.random() < 0.5 and not ordinary else 1.5
-        faults = (*faults, f"slow-stop {','.join(holders)}:{stop}s@0.4-{duration}")
+        stop_seconds = QUICK_STOP if rng.random() < 0.5 and not ordinary else 1.5
+        faults = (*faults, f"slow-stop {','.join(holders)}:{stop_seconds}s@0.4-{duration}")
+    # A file's name ends with its kind of change; see `CHANGES`.
     has_second_system = any(name.endswith("-system") for name in files)
     if has_second_system and rng.random() < DRAINS:
         faults = (*faults, f"drain {rng.choice(holders)}@0.4-{duration}")
@@ -114,7 +115,12 @@ def _method(rng: random.Random, kind: str) -> str:
 
 
 def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
-    """Force a minority to continue alone, and sometimes the other half afterwards."""
+    """Force a minority to continue alone, and sometimes the other half afterwards.
+
+    The lost nodes lose power, the survivors confirm that and commit a change, and the lost nodes
+    return. In an even cluster, the survivors may fail just before that, so that the other half
+    commits a conflicting change.
+    """
     description = copy.deepcopy(dict(schedule.config))
     ids = rng.sample([*description["servers"]], len(description["servers"]))
     survivors = ",".join(ids[: len(ids) // 2])
@@ -165,6 +171,7 @@ def _breaks_assumptions(fault: str, systems: list[Settings]) -> bool:
 
 
 def _needs_quick_stops(system: Settings) -> bool:
+    """Return whether exclusivity depends on stops, because no fence would reset the host."""
     return bool(system.get("exclusive")) and "fence" not in system
 
 
@@ -194,6 +201,7 @@ def random_change(
             after = configured(changed)
         except ConfigError:
             continue  # incompatible settings
+        # A new key is an obstacle to other changes, but has its own procedure: `rotate`.
         if kind == "key" or next(obstacles(before, after), None) is None:
             return kind, changed, after
     return None

@@ -20,13 +20,17 @@ PAUSES = (0.005, 0.02, 0.05, 0.1, 0.3)  # seconds between a change and the next 
 
 
 def claim_race(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
-    """Return the duration in seconds and the unordered faults of a claim race."""
+    """Return the duration in seconds and the unordered faults of a claim race.
+
+    This also sets `ping_timeout` in `config`, the JSON of a file whose system is named "s".
+    """
     system = config["cluster"]["system"]["s"]
     holders = [id for id, server in config["servers"].items() if "systems" in server]
     latency = rng.choice(LATENCIES)
     config["ping_timeout"] = max(1000, TIMEOUT_RATIO * latency)
     end = BEGIN + MOMENTS + REST
     faults = [f"latency {latency * rng.choice((0.1, 0.5, 0.9)):g}-{latency}ms@0.001-{end}"]
+    # Entries are repeated to weight the choice.
     kinds = ["drain"] * 6 + ["leave", "kill"]
     if "check" in system:
         kinds += ["fail-check"] * 3

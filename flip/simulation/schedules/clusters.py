@@ -1,7 +1,8 @@
 """Random configurations of small clusters, as the JSON of a configuration file.
 
 The servers are called n0, n1 and so on, and the only system is "s". An arbiter is a server without
-systems, and a holder is one that has "s". Durations are in milliseconds.
+systems, and a holder is one that has "s". Durations are in milliseconds. A seed must keep its
+schedule, so the order of the random draws must not change.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Any
 
 # The numbers of servers, of arbiters among them, and of data points; repeated to weight the choice.
 SIZES = [(3, 1, 2), (3, 1, 2), (3, 1, 2), (3, 0, 2), (3, 0, 2), (4, 0, 3), (5, 0, 4)]
-SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]
+SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]  # the same, with three servers only
 ADDRESSES = 0.35  # share of non-exclusive clusters that use the address provider, not hooks
 EXCLUSIVE_ADDRESSES = 0.25  # the same share of exclusive clusters, which then have long leases
 CHECKS = 0.3  # share of non-exclusive clusters with a health check
@@ -46,8 +47,9 @@ def cluster(
 
     :param servers: a fixed number of servers to use instead.
     :param addresses: whether the system uses the address provider; by default, at random.
+    :param sizes: the sizes to choose from, in the form of `SIZES`.
     """
-    count, arbiters, data = rng.choice(sizes) if servers is None else (servers, 0, servers)
+    count, arbiters, point_count = rng.choice(sizes) if servers is None else (servers, 0, servers)
     pair = servers is None and not exclusive and rng.random() < PAIRS
     if pair:
         count = 2
@@ -70,14 +72,14 @@ def cluster(
     if pair:
         config["witness"] = {"ping": [WITNESS]}
     if addresses:
-        _address(rng, system, data, exclusive=exclusive)
+        _use_addresses(rng, system, point_count, exclusive=exclusive)
     else:
         system |= {"alive": "ip_up", "down": "ip_down"}
-        system["data"] = [f"d{number}" for number in range(data)]
+        system["data"] = [f"d{number}" for number in range(point_count)]
     if exclusive:
-        _exclusive(rng, config, system, addresses=addresses)
+        _make_exclusive(rng, config, system, addresses=addresses)
     else:
-        _ordinary(rng, config, system, addresses=addresses)
+        _vary_ordinary(rng, config, system, addresses=addresses)
     if rng.random() < 0.4:
         system |= {
             "remove_on_start": rng.choice([True, False]),
@@ -109,13 +111,16 @@ def crowded(described: Mapping[str, Any]) -> Settings:
     """Return a copy of the configuration whose system has `CROWD` addresses."""
     config = copy.deepcopy(dict(described))
     data = config["cluster"]["system"]["s"]["data"]
+    # 250 addresses from each /24 of the range that RFC 2544 reserves for benchmarks.
     data += [f"198.18.{n // 250}.{n % 250 + 1}" for n in range(CROWD - len(data))]
     return config
 
 
-def _address(rng: random.Random, system: Settings, data: int, *, exclusive: bool) -> None:
+def _use_addresses(
+    rng: random.Random, system: Settings, point_count: int, *, exclusive: bool
+) -> None:
     """Configure the address provider, sometimes with IPv6 and usually with a kernel lease."""
-    texts = [f"192.0.2.{number + 1}" for number in range(data)]
+    texts = [f"192.0.2.{number + 1}" for number in range(point_count)]
     if rng.random() < 0.3:
         texts[-1] = "2001:db8::1"
     config: Settings = {"interface": INTERFACE}
@@ -127,7 +132,9 @@ def _address(rng: random.Random, system: Settings, data: int, *, exclusive: bool
     system |= {"provider": "address", "config": config, "data": texts}
 
 
-def _exclusive(rng: random.Random, config: Settings, system: Settings, *, addresses: bool) -> None:
+def _make_exclusive(
+    rng: random.Random, config: Settings, system: Settings, *, addresses: bool
+) -> None:
     """Make the system exclusive, often with the shortest lease that its timeouts allow."""
     ping_timeout = rng.choice([500, 1000])
     system["exclusive"] = True
@@ -141,7 +148,9 @@ def _exclusive(rng: random.Random, config: Settings, system: Settings, *, addres
     system["lease"] = rng.choice([shortest, shortest, shortest, 2 * shortest, 6000])
 
 
-def _ordinary(rng: random.Random, config: Settings, system: Settings, *, addresses: bool) -> None:
+def _vary_ordinary(
+    rng: random.Random, config: Settings, system: Settings, *, addresses: bool
+) -> None:
     """Give a non-exclusive system a topology, a health check and a shape, each at random."""
     if rng.random() < 0.4:
         system |= {
@@ -161,24 +170,26 @@ def _ordinary(rng: random.Random, config: Settings, system: Settings, *, address
         system["failback"] = rng.choice(["auto", "auto", "manual", {"after": 2000}])
         system["all_unfit"] = rng.choice(["stay", "stay", "divide", "release"])
     if rng.random() < SHAPES:
-        _shape(rng, config["servers"], system)
+        _vary_shape(rng, config["servers"], system)
 
 
-def _shape(rng: random.Random, servers: Settings, system: Settings) -> None:
+def _vary_shape(rng: random.Random, servers: Settings, system: Settings) -> None:
     """Add a group, a preference, a weight or the failover topology, each at random."""
     holders = [id for id, server in servers.items() if "systems" in server]
     data: list[Any] = system["data"]
     if rng.random() < 0.5:
-        data.append([_more(data[0], number) for number in range(2)])
+        data.append([_group_member(data[0], number) for number in range(2)])
     if rng.random() < 0.4 and system["type"] == "shard":
         data[0] = {"id": data[0], "prefer": rng.choice(holders)}
     if rng.random() < 0.3:
         servers[rng.choice(holders)]["weight"] = rng.choice([2, 3])
     if rng.random() < 0.3:
         system["type"] = "failover"
-        data[:] = [point["id"] if isinstance(point, dict) else point for point in data]
+        data[:] = [
+            point["id"] if isinstance(point, dict) else point for point in data
+        ]  # no `prefer`
 
 
-def _more(text: str, number: int) -> str:
-    """Return an additional data point of the same kind as `text`: an address or a name."""
+def _group_member(text: str, number: int) -> str:
+    """Return a new group member of the same kind as `text`: an address or a name."""
     return f"192.0.2.{number + 101}" if "." in text or ":" in text else f"g{number}"

@@ -3,6 +3,10 @@
 Faults are texts of the form ``KIND TARGET@BEGIN-END``; `flip.simulation.faults` defines them. Each
 million seeds has its own kind of schedule (see `generate`). A seed must keep its schedule, so the
 order of the random draws must not change; later additions use a separate `random.Random`.
+
+Every cluster has the servers n0, n1 and so on, and a system named "s". Its *holders* are the
+servers that list it. Settings are in milliseconds, and faults in seconds. A literal probability,
+weight or range only tunes how often a case occurs.
 """
 
 from __future__ import annotations
@@ -151,6 +155,7 @@ def _with_silence(seed: int, servers: int | None) -> Schedule:
 def _with_hung_disks(seed: int, servers: int | None) -> Schedule:
     """Return a schedule in which disks hang, briefly or for long, from just before other faults."""
     rng = random.Random(seed)
+    # Reuse the schedule at the same position in an earlier million; 0 is the basic kind.
     first_seed = rng.choice((0, 0, CONSENSUS, RESTARTS, SERVICES, SILENCE))
     schedule = generate(first_seed + seed % CHANGING, servers)
     ids = list(schedule.config["servers"])
@@ -224,6 +229,7 @@ def _basic_schedule(seed: int, servers: int | None) -> Schedule:
     duration = round(rng.uniform(SHORTEST, LONGEST), 1)
     draw = _Draw(rng, config, duration, _kinds(config))
     faults = [draw.fault() for _ in range(rng.randint(FEWEST, MOST))]
+    # A scenario keeps only the first few faults so far; a claim race keeps none.
     lease = settings.get("config", {}).get("kernel_lease")
     if lease is not None and rng.random() < ORPHANS:
         end, orphaning = orphaned(rng, config, lease / 1000)
@@ -361,6 +367,7 @@ class _Draw:
 
     def cut(self) -> str:
         ids = self._rng.sample(self._ids, len(self._ids))
+        # With one side, some nodes are cut off from all the others.
         sides = self._rng.choice((1, 2, 2, len(ids)))
         groups = [ids[number::sides] for number in range(sides)]
         if sides == 1:
@@ -421,6 +428,7 @@ class _Draw:
         return f"mistrust {self._rng.choice(self._holders)}@{self._span()}"
 
     def slow_down(self) -> str:
+        """Return a slow `down` hook."""
         return self._hook("slow-hook", ("down",))
 
     def _holder(self) -> str:
@@ -446,6 +454,7 @@ class _Draw:
         return f"conflict {self._rng.choice(self._data)}@{self._span()}"
 
     def refuse(self) -> str:
+        """Return a fault in which the kernel rejects changes of an address."""
         return self._hook("fail-hook", ("alive", "down"))
 
     def check(self, target: str = "s") -> str:
@@ -481,6 +490,7 @@ class _Draw:
 
 Kinds = dict[Callable[[_Draw], str], int]  # fault generators and their weights
 
+# The kinds for every cluster; `_kinds` combines these tables. Their order affects the draws.
 ANY: Kinds = {
     _Draw.kill: 4,
     _Draw.reboot: 3,
@@ -510,6 +520,7 @@ ADDRESSES: Kinds = {
     _Draw.conflict: 1,
     _Draw.refuse: 3,
 }
+# The kinds that have no effect on a system without hooks, and on one without a guard.
 BY_HOOKS = {_Draw.slow_hook, _Draw.slow_down, _Draw.fail_hook, _Draw.fail_alive}
 OF_GUARD = {_Draw.kill_guard, _Draw.freeze_guard}
 WITNESS: Kinds = {_Draw.no_witness: 4}

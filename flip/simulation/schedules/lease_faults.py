@@ -7,7 +7,9 @@ Around that moment voters restart, with or without their disks, and clock drift 
 prevent two owners.
 
 In the functions, `last` is the time of the owner's last renewal. The time span `whole` covers the
-whole siege, and `rest` the part after `last`.
+whole siege, and `rest` the part after `last`. `kept(lease)` is the time for which a voter keeps a
+grant. `config` is the JSON of a file whose system is named "s"; its durations are in milliseconds.
+A seed must keep its schedule, so the order of the random draws must not change.
 """
 
 from __future__ import annotations
@@ -32,11 +34,12 @@ LATE = ("1000-1900", "1600-1900")  # latency ranges for delayed responses, in ms
 LAST_ANSWERS = 2.0  # seconds from the owner's last request until it has all responses
 LONG_TIMEOUT = 4000  # `ping_timeout` in ms; with less, the owner would lose quorum and release
 AGEING = 0.2  # share of the sieges with hooks in which responses are delayed
+_AFTER_EXPIRY = 1.5  # seconds that a siege lasts after the last grant has expired
 LONG_LEASE = 6.0  # seconds; 5 % of a shorter lease is below the guard's resolution
 
 
 def siege(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
-    """Return the duration in seconds and the unordered faults of a siege."""
+    """Return the duration in seconds and the unordered faults of a siege; may modify `config`."""
     settings = config["cluster"]["system"]["s"]
     ageing = "hook_timeout" in settings and rng.random() < AGEING
     if ageing:
@@ -119,7 +122,7 @@ def _ageing(
 ) -> tuple[float, list[str]]:
     """Delay the responses to an owner with a long timeout, to test how it dates its grants."""
     last = begin + rng.uniform(1.0, 2.0) * lease
-    end = round(last + kept(lease) + 1.5, 2)
+    end = round(last + kept(lease) + _AFTER_EXPIRY, 2)
     late = f"{begin + 1:.2f}-{last + LAST_ANSWERS:.2f}"
     rest = f"{last:.2f}-{end}"
     return end, [
@@ -143,19 +146,20 @@ def _stopped_renewals(
     others = [id for id in ids if id != owner]
     # The rival's own grant to the owner is either still binding or has just expired.
     last = begin + rng.choice((0.3, 1.2 * kept(lease))) * rng.uniform(0.8, 1.2)
-    end = round(last + kept(lease) + 1.5, 2)
+    end = round(last + kept(lease) + _AFTER_EXPIRY, 2)
     whole = f"{begin:.2f}-{end}"
     faults = [f"mistrust {rival}@{whole}", f"cut {owner}/{rival}@{whole}"]
     provided = "provider" in settings  # 5 % drift matters there only for the kernel's delay
-    is_long = lease >= LONG_LEASE or (provided and rng.random() < 0.7)
-    way = rng.choice(WAYS_LONG if is_long else WAYS)
+    # Such a siege lets the lease run to its very end, with the clocks as far apart as allowed.
+    runs_to_limit = lease >= LONG_LEASE or (provided and rng.random() < 0.7)
+    way = rng.choice(WAYS_LONG if runs_to_limit else WAYS)
     faults += _renewal_faults(rng, way, owner, others, lease, last=last, end=end, whole=whole)
-    if way == "heard" or (not is_long and rng.random() < 0.4):
+    if way == "heard" or (not runs_to_limit and rng.random() < 0.4):
         voters = [id for id in others if id != rival]
         faults.append(_voter_restart(rng, voters, last, lease))
-    if not provided and (is_long or rng.random() < 0.5):
+    if not provided and (runs_to_limit or rng.random() < 0.5):
         faults.append(f"slow-hook {owner}/down@{whole}")
-    if is_long or rng.random() < 0.3:
+    if runs_to_limit or rng.random() < 0.3:
         faults += [f"drift {owner}:-5%@0.1-{end}", f"drift {','.join(others)}:+5%@0.1-{end}"]
     return end, faults
 

@@ -2,6 +2,7 @@
 
 Each schedule has one of the `REASONS` for a node to miss a change from `BEGIN` on, and some
 `DISTURBANCES` while it is behind. `flip.simulation.schedules.changing` defines most of the edits.
+A seed must keep its schedule, so the order of the random draws must not change.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from flip.simulation.schedules.changing import (
 )
 from flip.simulation.schedules.clusters import STATE_HOOKS, WITNESS, cluster
 from flip.simulation.schedules.schedule import Schedule
-from flip.simulation.schedules.services import SERVICE_CHANGES, add_service, main_system
+from flip.simulation.schedules.services import RENAMED, SERVICE_CHANGES, add_service, main_system
 
 # Servers, arbiters and data points. Only a system that is not exclusive runs on a pair.
 SIZES = [*[(3, 1, 2)] * 5, *[(3, 0, 3)] * 4, (4, 1, 3)]
@@ -92,9 +93,10 @@ class _Lag:
         self.end = BEGIN + rng.randint(SHORTEST, LONGEST)
         self._rng = rng
         self._first = config
-        self._latest = config
+        self._latest = config  # the file from which the next change is derived
         self._ids: list[str] = [*config["servers"]]
         self._holders = [id for id in self._ids if "systems" in config["servers"][id]]
+        # The node that misses the changes; mostly a holder, which is a server with the system.
         self._behind = rng.choice(self._holders if rng.random() < 0.85 else self._ids)
 
     def without_tcp(self) -> None:
@@ -185,7 +187,8 @@ class _Lag:
                 continue
             kind, file, after = change
             needs_revision = any(moved_exclusive(before, after))
-            if edits is not OF_FILES or not needs_revision:
+            uses_revisions = edits is not OF_FILES
+            if uses_revisions or not needs_revision:
                 break
         name = f"{len(self.files) + 1}-{kind}"
         self.files[name] = file
@@ -211,22 +214,23 @@ class _Lag:
         self.faults.append(f"{kind} {','.join(hosts)}@{span}")
 
 
-def _listing(rng: random.Random, description: Settings) -> None:
+def _toggle_listing(rng: random.Random, description: Settings) -> None:
     """Add the system to a server's list, or remove it."""
-    name = "s" if "s" in description["cluster"]["system"] else "r"
+    name = "s" if "s" in description["cluster"]["system"] else RENAMED
     server = rng.choice([*description["servers"].values()])
     listed = {*server.pop("systems", ())} ^ {name}
     if listed:
         server["systems"] = sorted(listed)
 
 
-def _lease(rng: random.Random, description: Settings) -> None:
+def _change_lease(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     if system.get("exclusive"):
         system["lease"] = rng.choice((6000, 9000, 12000))
 
 
-def _timeout(rng: random.Random, description: Settings) -> None:
+def _nudge_timeout(rng: random.Random, description: Settings) -> None:
+    """Make a change that is just enough for a new revision."""
     description["ping_timeout"] = description.get("ping_timeout", 1500) - 10
 
 
@@ -253,11 +257,11 @@ OF_FILES: dict[str, Edit] = {
     "readdress": SERVICE_CHANGES["readdress"],
     "rename": SERVICE_CHANGES["rename"],
     "regroup": BY_CONSENSUS["regroup"],
-    "listing": _listing,
-    "lease": _lease,
+    "listing": _toggle_listing,
+    "lease": _change_lease,
 }
 EDITS = OF_FILES | {"server": CHANGES["server"]}
-HARMLESS: dict[str, Edit] = {"timeout": _timeout}
+HARMLESS: dict[str, Edit] = {"timeout": _nudge_timeout}
 # Entries are repeated to weight the choice.
 DISTURBANCES = (
     *("kill", "reboot", "leave", "fail-check") * 2,

@@ -56,7 +56,8 @@ def recovery_bound(config: Config) -> float:
     The bound covers a node's longest self-imposed wait (the flapping penalty, its ineligibility
     after `alive` failed, or the backoff before a hook retry), its failback delay and its health
     checks, followed by a startup: regaining quorum, the initial sync and catching up. In exclusive
-    systems, voters that lost their disk and then claimants each wait one lease.
+    systems, voters that lost their disk and then claimants each wait about one lease; the bound
+    allows three.
     """
     systems = config.systems.values()
     waiting = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
@@ -128,9 +129,10 @@ def collecting_failures(failures: list[Failure]) -> Iterator[None]:
 
 def clear_faults(world: World, faults: Iterable[Fault]) -> None:
     """Clear the faults that have no end time; a shutdown in progress may still complete."""
-    world.fault("all faults", False)  # `LeaseExpiry` matches this text
+    world.fault("all faults", began=False)  # `LeaseExpiry` matches this text
     for fault in faults:
-        if fault.span.end is None and "[-TIME]" in fault.form:
+        can_end = "[-TIME]" in fault.form  # otherwise it is a single event
+        if fault.span.end is None and can_end:
             fault.lift(world, ())
 
 
@@ -155,11 +157,11 @@ def _recover(world: World, invariants: Invariants, stops: StopLimit) -> Schedule
     recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
     # Convergence must also be stable.
     world.run(2 * world.base.gossip_interval)
-    if not convergence.reached() and _delays_failback(world):
+    if not convergence.reached() and _delays_failback(world):  # allow one late failback wait
         recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
         world.run(2 * world.base.gossip_interval)
     if not convergence.reached():
-        raise convergence.violated(None)
+        raise convergence.violated(cause=None)
     return ScheduleResult(
         recovery, invariants.overlaps.longest, invariants.exclusive.unguarded, world.now
     )
@@ -172,6 +174,7 @@ def _settle(world: World, convergence: Convergence, limit: ConvergenceLimit) -> 
         _start_all(world)
         if convergence.reached():
             return True
+        # This ends the wait like a timeout of `run_until`, whose `Violation` is an AssertionError.
         assert not limit.over(), "not converged, and no node has a pending action"
         return False
 

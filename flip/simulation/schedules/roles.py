@@ -1,4 +1,8 @@
-"""Random systems that follow a primary, and their promotions, demotions and stale returns."""
+"""Random systems that follow a primary, and their promotions, demotions and stale returns.
+
+The system is named "s". `OVERLAP` is the time for which two primaries are tolerated before one is
+barred (R11). A seed must keep its schedule, so the order of the random draws must not change.
+"""
 
 from __future__ import annotations
 
@@ -13,16 +17,21 @@ from flip.simulation.schedules.schedule import Schedule
 
 ROLES = 0.25  # share of the schedules whose system follows a primary
 BARS = 0.3  # share of those that last long enough for a second primary to be barred
+_TIME_TO_BAR = 2.5 * OVERLAP  # seconds added to those; a change lasts up to two `OVERLAP`
 LIVENESS = {"name": "live", "tcp": "127.0.0.1:5432", "expect": ""}
 
 
 def with_roles(rng: random.Random, schedule: Schedule) -> Schedule:
-    """Return a schedule whose system follows a changing primary, or else the same one."""
+    """Return a schedule whose system follows a changing primary, or else the same one.
+
+    The first case also modifies `schedule.config` in place.
+    """
     if rng.random() >= ROLES:
         return schedule
     add_role(rng, schedule.config["cluster"]["system"]["s"])
     holders = configured(schedule.config).servers_of("s")
-    duration = schedule.duration + (2.5 * OVERLAP if rng.random() < BARS else rng.choice((0, 10)))
+    extra_time = _TIME_TO_BAR if rng.random() < BARS else rng.choice((0, 10))
+    duration = schedule.duration + extra_time
     faults = role_faults(rng, holders, "s", duration)
     if rng.random() < 0.3:
         faults.append(f"move s/{rng.choice(holders)}@{rng.uniform(0.5, 0.95) * duration:.2f}")
@@ -38,6 +47,7 @@ def add_role(rng: random.Random, system: dict[str, Any]) -> None:
     if rng.randint(1, 2) == 2:
         checks.append(LIVENESS)
     system |= {"type": "failover", "check": [check | timing for check in checks]}
+    # A `failover` system has no preferred owners, so keep only the IDs.
     system["data"] = [point["id"] if isinstance(point, dict) else point for point in system["data"]]
 
 
@@ -59,9 +69,9 @@ def role_faults(
         begin = f"{at:.2f}"
         end = f"{min(at + lasts, duration - 0.01):.2f}"
         kind = rng.choice(["overlap", "gap", "second", "reboot", "freeze", "leave", "cut"])
-        if kind == "overlap":
+        if kind == "overlap":  # two primaries for a while
             faults += [f"promote {new}/{system}@{begin}", f"demote {primary}/{system}@{end}"]
-        elif kind == "gap":
+        elif kind == "gap":  # no primary for a while
             faults += [f"demote {primary}/{system}@{begin}", f"promote {new}/{system}@{end}"]
         elif kind == "second":  # the owner fails while the second primary still passes
             faults += [f"promote {new}/{system}@{begin}", f"reboot {primary}@{end}-{duration:.2f}"]

@@ -1,6 +1,8 @@
 """Random services: the settings that give a system one, their faults and their changes.
 
 A service is what a system runs for a data point apart from its VIPs: systemd units, or hooks.
+The system is named "s", and its settings are in milliseconds. A seed must keep its schedule, so the
+order of the random draws must not change.
 """
 
 from __future__ import annotations
@@ -16,11 +18,13 @@ from flip.simulation.placement import units_of
 from flip.simulation.scaling import configured
 from flip.simulation.schedules.clusters import STATE_HOOKS
 
+# Units for a system with one data point, and templates, which suit any number.
 PLAIN = ("data.mount", "db.service", "pool.service")
 TEMPLATES = ("data@.mount", "db@.service", "pool@.service")
 HOOKS = 0.3  # share of the systems with VIPs whose service has hooks instead of units
 VERIFIED = 0.5  # share of the services with `verify`
 FENCED = 0.4  # share of the exclusive systems with a fence
+_CRASH_INTERVAL = 2.2  # seconds; longer than the longest `check_interval` that a service gets
 RENAMED = "r"  # the system's name after a renaming
 SLOW = (0.7, 2.0, 6.0)  # seconds for a slow job: over any `hook_timeout`, and up to over a lease
 
@@ -40,10 +44,10 @@ def add_service(rng: random.Random, config: Settings) -> None:
             system.pop(setting, None)
         if "provider" not in system:
             system["data"] = [point for point in system["data"] if not isinstance(point, list)]
-        _units(rng, system)
+        _set_units(rng, system)
     system["check_interval"] = rng.choice((1000, 2000))
     if rng.random() < VERIFIED:
-        _verify(rng, system)
+        _set_verify(rng, system)
     if "provider" in system and "lease" in system:
         system["lease"] = max(system["lease"], config["ping_timeout"] + 2000)
     if system.get("exclusive") and rng.random() < FENCED:
@@ -54,12 +58,12 @@ def add_service(rng: random.Random, config: Settings) -> None:
             del system[setting]
 
 
-def _units(rng: random.Random, system: Settings) -> None:
+def _set_units(rng: random.Random, system: Settings) -> None:
     names = PLAIN if len(system["data"]) == 1 and rng.random() < 0.8 else TEMPLATES
     system["units"] = rng.sample(names, rng.choice((1, 2, 2, 3)))
 
 
-def _verify(rng: random.Random, system: Settings) -> None:
+def _set_verify(rng: random.Random, system: Settings) -> None:
     """Set `verify`; one address to test suits only one data point."""
     forms: list[object] = ["probe", {"run": "probe", "fall": 2}]
     if len(system["data"]) == 1:
@@ -84,7 +88,7 @@ def service_faults(
         at = round(min(max(at, 0.001), duration - 0.01), 3)
         nodes = ",".join(holders) if rng.random() < 0.5 else rng.choice(holders)
         target = f"{nodes}/{rng.choice(units)}"
-        if kind.endswith("-unit"):
+        if kind.endswith("-unit"):  # start-unit, crash-unit and hang-unit are single events
             faults += _unit_events(rng, kind, target, at, duration)
             continue
         if kind == "slow-stop" and system.exclusive and not system.fence:
@@ -115,7 +119,7 @@ def _unit_events(
 ) -> list[str]:
     """Return a fault without an end time; a crash sometimes happens three times."""
     count = rng.choice((1, 1, 3)) if kind == "crash-unit" else 1
-    times = (round(at + 2.2 * number, 3) for number in range(count))
+    times = (round(at + _CRASH_INTERVAL * number, 3) for number in range(count))
     return [f"{kind} {target}@{time}" for time in times if time < duration]
 
 
@@ -164,14 +168,14 @@ def _readdress(rng: random.Random, description: Settings) -> None:
         system["data"][0] = new
 
 
-def _reunit(rng: random.Random, description: Settings) -> None:
+def _change_units(rng: random.Random, description: Settings) -> None:
     """Change the units, or add or remove the service beside the VIPs."""
     system = main_system(description)
     before = copy.copy(system)
     for setting in ("units", "alive", "down", "remove_on_start"):
         system.pop(setting, None)
     if "provider" not in system or rng.random() < 0.6:
-        _units(rng, system)
+        _set_units(rng, system)
     elif "alive" not in before and rng.random() < 0.5:
         system |= {"alive": "start", "down": "stop"}
     else:
@@ -179,13 +183,13 @@ def _reunit(rng: random.Random, description: Settings) -> None:
             system.pop(setting, None)
 
 
-def _reverify(rng: random.Random, description: Settings) -> None:
+def _toggle_verify(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     if system.pop("verify", None) is None:
-        _verify(rng, system)
+        _set_verify(rng, system)
 
 
-def _refence(rng: random.Random, description: Settings) -> None:
+def _toggle_fence(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     if system.pop("fence", None) is None:
         system |= {"fence": "watchdog", "lease": 3 * (description.get("ping_timeout", 0) + 1000)}
@@ -194,7 +198,7 @@ def _refence(rng: random.Random, description: Settings) -> None:
 SERVICE_CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
     "rename": _rename,
     "readdress": _readdress,
-    "units": _reunit,
-    "verify": _reverify,
-    "fence": _refence,
+    "units": _change_units,
+    "verify": _toggle_verify,
+    "fence": _toggle_fence,
 }

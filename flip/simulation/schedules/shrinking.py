@@ -66,6 +66,7 @@ def shrink(
 
 def _fails(fails: Callable[[Schedule], bool], candidate: Schedule) -> bool:
     try:
+        # The property parses the faults, and raises if one is invalid.
         candidate.parsed  # noqa: B018
         return fails(candidate)
     except (BadFault, ConfigError):
@@ -99,9 +100,9 @@ def _fewer_nodes(schedule: Schedule) -> Iterator[Schedule]:
 def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
     """Yield schedules with a rounded time, then schedules with a shorter duration."""
     for number, fault in enumerate(schedule.faults):
-        cut = max(fault.rfind("@"), fault.rfind(" ")) + 1
-        head = fault[:cut]
-        times = fault[cut:].split("-")
+        span_start = max(fault.rfind("@"), fault.rfind(" ")) + 1  # `block-tcp` has no @
+        head = fault[:span_start]
+        times = fault[span_start:].split("-")
         for digits in DIGITS:
             for place, time in enumerate(times):
                 rounded = f"{float(time):.{digits}f}"
@@ -110,8 +111,10 @@ def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
                     yield _with_fault(schedule, number, head + "-".join(new_times))
     for share in (0.5, 0.75, 0.9):
         duration = round(schedule.duration * share, 1)
-        last = max((fault.span.end or fault.span.begin for fault in schedule.parsed), default=0.0)
-        if last < duration < schedule.duration:
+        last_event = max(
+            (fault.span.end or fault.span.begin for fault in schedule.parsed), default=0.0
+        )
+        if last_event < duration < schedule.duration:
             yield replace(schedule, duration=duration)
 
 
@@ -121,13 +124,13 @@ def _plainer_cluster(schedule: Schedule) -> Iterator[Schedule]:
         for setting in system.keys() - {"alive", "down", "data"}:
             config: dict[str, Any] = copy.deepcopy(dict(schedule.config))
             del config["cluster"]["system"][name][setting]
-            if "type" in config["cluster"]["system"][name]:
+            if "type" in config["cluster"]["system"][name]:  # a system needs one
                 yield replace(schedule, config=config)
         if len(system["data"]) > 1:
             config = copy.deepcopy(dict(schedule.config))
             last = id_of(config["cluster"]["system"][name]["data"].pop())
-            texts = (f"/{last}@", f" {last}@")
-            if not any(text in fault for fault in schedule.faults for text in texts):
+            mentions = (f"/{last}@", f" {last}@")  # the ways in which a fault names it
+            if not any(text in fault for fault in schedule.faults for text in mentions):
                 yield replace(schedule, config=config)
 
 

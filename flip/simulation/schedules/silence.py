@@ -18,11 +18,14 @@ def add_silent_role(rng: random.Random, system: dict[str, Any]) -> None:
     """Make a system's settings follow a primary, mostly with a check that has three results."""
     add_role(rng, system)
     if rng.random() < WITH_STANDBY:
-        system["check"][0]["standby"] = 503
+        system["check"][0]["standby"] = 503  # the role check is first; this is an HTTP status
 
 
 class SilentService:
     """Draws a sequence of faults for one replicated service.
+
+    An episode moves `now` forward with `_wait`, which returns the time *before* the wait. Once a
+    fault is to end, `_lasted` records it as having lasted from such a time until `now`.
 
     :param holders: the system's servers, in placement order.
     :param lease: the extra seconds that an acquisition may take.

@@ -52,13 +52,14 @@ class StopLimit(WorldObserver):
         """
         world = self._world
         began = world.now
+        # The earlier deadline first, so that it is not overshot while waiting for the later one.
         self._wait(lambda machine: not _restarts(machine), began + LEAVING)
         self._wait(_restarts, began + LEAVING + RESTARTING)
         # This covers a hung `alive` with its rollback or a hung `down`, and the backoff after it.
-        hooks = 2 * max(
+        hook_time = 2 * max(
             (system.hook_timeout for system in world.base.systems.values()), default=0.0
         )
-        world.run_until(lambda: not self._stopping(), hooks + LONGEST_PAUSE)
+        world.run_until(lambda: not self._stopping(), hook_time + LONGEST_PAUSE)
 
     def _wait(self, concerned: Callable[[Machine], bool], end: float) -> None:
         """Run until these machines have stopped, or until `end` if hooks hold them up.
@@ -80,6 +81,8 @@ class StopLimit(WorldObserver):
         def earliest() -> float:
             return min(map(deadline, awaited()), default=math.inf)
 
+        # The earliest deadline moves as machines stop or run state hooks. `run_until` raises the
+        # violation if it is reached instead.
         while (limit := earliest()) < math.inf:
             world.run_until(lambda: earliest() != limit, max(0.0, limit - world.now))
 
@@ -94,6 +97,7 @@ class StopLimit(WorldObserver):
 
 
 def _stops(machine: Machine) -> bool:
+    """Return whether a node that has started is restarting or shutting down."""
     return _restarts(machine) or (machine.leaving and hasattr(machine.node, "restart"))
 
 
