@@ -1,4 +1,8 @@
-"""Configuration changes made by a simulated operator."""
+"""Configuration changes made by a simulated operator.
+
+They are faults only in that they share the notation and the schedule. The subclasses of `Apply`
+differ in how the operator introduces a file.
+"""
 
 from __future__ import annotations
 
@@ -177,14 +181,14 @@ class Reinstall(NodeFault):
 
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for node in self.nodes:
-            world[node].file = world.file()
+            world[node].file = world.file()  # the cluster's own
             self.clear(world[node])
 
     def inject(self, machine: Machine) -> None:
         machine.start()
 
     def clear(self, machine: Machine) -> None:
-        if machine.node is not None and not machine.config.revision:
+        if machine.node is not None and not machine.config.revision:  # 0: it runs its own file
             machine.kill()
             machine.start()
 

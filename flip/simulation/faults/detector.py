@@ -26,14 +26,13 @@ class BlindDetector(NodeFault):
     kind: ClassVar[str] = "mistrust"
     example: ClassVar[str] = "flip1@5-20"
     meaning: ClassVar[str] = "the node treats all peers as down, even if they respond."
+    offered: ClassVar[bool] = False
 
     def problems(self, config: Config) -> Iterator[str]:
         for node in self.nodes:
             names = config.servers[node].systems
             if not names or not all(config.systems[name].exclusive for name in names):
                 yield f"{shown(node)} must have one or more systems, all of them exclusive"
-
-    offered: ClassVar[bool] = False
 
     def inject(self, machine: Machine) -> None:
         # Deferred: parsing must not load Twisted.

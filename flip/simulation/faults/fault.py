@@ -108,6 +108,7 @@ class SingleEvent(Fault):
         raise AssertionError("this fault has no end time")
 
     def clear(self, machine: Machine, name: str = "") -> None:
+        """Stand in for `clear` of both `NodeFault` and `Scoped`; only the latter has `name`."""
         raise AssertionError("this fault has no end time")
 
 
@@ -141,7 +142,7 @@ class NodeFault(Fault):
         for node in self.nodes:
             remaining = [other for other in same_kind if node in other.nodes]
             if remaining:
-                remaining[-1].inject(world[node])
+                remaining[-1].inject(world[node])  # the latest one's values apply again
             else:
                 self.clear(world[node])
 
@@ -203,7 +204,7 @@ class Scoped(Fault):
             for config in world.configurations:  # the part may belong to an earlier one
                 for name in self._targets(config, node):
                     self.clear(world[node], name)
-        for other in others:
+        for other in others:  # restore what overlapping faults of this kind have imposed
             if isinstance(other, type(self)):
                 other.impose(world)
 
@@ -227,17 +228,18 @@ class Scoped(Fault):
 def schedule_faults(world: World, faults: Iterable[Fault]) -> None:
     """Schedule the start and end of each fault; call this before the first one is due.
 
-    If faults overlap, the end of one does not clear the others.
+    If faults overlap, the end of one does not clear the others. Observers are told before a fault
+    is imposed or lifted, so they still see the state that ends.
     """
     active: list[Fault] = []
 
     def begin(fault: Fault) -> None:
-        world.fault(str(fault), True)
+        world.fault(str(fault), began=True)
         active.append(fault)
         fault.impose(world)
 
     def end(fault: Fault) -> None:
-        world.fault(str(fault), False)
+        world.fault(str(fault), began=False)
         active.remove(fault)
         fault.lift(world, active)
 

@@ -72,8 +72,8 @@ class _HookFault(Fault):
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for node in self.nodes:
             affected = self.affected(world[node])
-            affected -= {hook for hook in affected if self._matches(*hook)}
-        for other in others:
+            affected -= {(event, datum) for event, datum in affected if self._matches(event, datum)}
+        for other in others:  # restore what overlapping faults of this kind have imposed
             if isinstance(other, type(self)):
                 other.impose(world)
 
@@ -87,6 +87,7 @@ class _HookFault(Fault):
         return event == self.event and self.datum in (None, datum)
 
     def _systems(self, config: Config, node: str) -> Iterator[System]:
+        """Yield a node's systems that this fault can affect; units have faults of their own."""
         for name in config.servers[node].systems:
             system = config.systems[name]
             has_hooks = system.runs_programs and not system.units
@@ -168,7 +169,7 @@ class _CheckFault(Scoped):
 
     @abstractmethod
     def affected(self, machine: Machine) -> set[str]:
-        """Return the machine's set of systems whose health checks have this fault."""
+        """Return the machine's set of parts (SYSTEM or SYSTEM/CHECK) that have this fault."""
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from flip.simulation.world import World
 
 FOREIGN_MAC = "02:ff:ff:ff:ff:ff"  # MAC address of the conflicting host
+_LOST_NOTIFICATIONS = 0.5  # share of the notifications that an overrun loses
 
 
 @dataclass(frozen=True)
@@ -94,9 +95,9 @@ class Vanish(SingleEvent, Scoped):
         ]
 
     def inject(self, machine: Machine, name: str) -> None:
-        for point in sorted(machine.served):
-            if point[1] == name:
-                machine.take_away(point)
+        for system, datum in sorted(machine.served):
+            if datum == name:
+                machine.take_away((system, datum))
 
 
 @dataclass(frozen=True)
@@ -117,7 +118,7 @@ class Overrun(NodeFault):
                 yield f"{shown(node)} {_OfInterface.lacking}"
 
     def inject(self, machine: Machine) -> None:
-        machine.overruns = 0.5
+        machine.overruns = _LOST_NOTIFICATIONS
 
     def clear(self, machine: Machine) -> None:
         machine.overruns = 0.0
@@ -163,7 +164,7 @@ class Conflict(Fault):
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for ip in self._addresses(world):
             world.foreign_hosts.pop(ip, None)
-        for other in others:
+        for other in others:  # restore an overlapping conflict for the same address
             if isinstance(other, Conflict):
                 other.impose(world)
 

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 Group = tuple[str, ...]
 
 SHORT_WRITE = 500  # bytes; less than any revision, and enough for the state of a few nodes
+_NO_CONNECTION = -1  # a value of `Network.largest_write` with which no connection opens
 
 
 @dataclass(frozen=True)
@@ -75,7 +76,7 @@ class _Partition(Fault):
     def lift(self, world: World, others: Sequence[Fault]) -> None:
         for sources, targets in self.ways(world):
             world.network.heal(world.addresses(*sources), world.addresses(*targets))
-        for other in others:
+        for other in others:  # restore the links that other partitions cut too
             if isinstance(other, _Partition):
                 other.impose(world)
 
@@ -274,7 +275,7 @@ class NoTCP(NodeFault):
     offered: ClassVar[bool] = False
 
     def inject(self, machine: Machine) -> None:
-        machine.world.network.largest_write[machine.address] = -1  # no connection opens
+        machine.world.network.largest_write[machine.address] = _NO_CONNECTION
 
     def clear(self, machine: Machine) -> None:
         machine.world.network.largest_write.pop(machine.address, None)

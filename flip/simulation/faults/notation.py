@@ -116,7 +116,7 @@ def share(text: str) -> float:
     match = _PERCENT.fullmatch(text)
     if match is None or not 0 <= float(match[1]) <= 100:
         raise BadFault(f"{shown(text)} is not a percentage from 0% to 100%")
-    return abs(float(match[1]))
+    return abs(float(match[1]))  # "-0%" would give -0.0
 
 
 def deviation(text: str, most: float) -> float:

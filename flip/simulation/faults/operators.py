@@ -2,6 +2,15 @@
 
 A node may be down when a command is due. Drain and pause therefore record the wanted state on the
 `Machine`, and retry the command until the node has accepted it. In both, `name` is a system.
+
+A `Machine` has four fields for drains, which the invariants read too:
+
+- `drained[name]` is what the operator wants: True for a drain, False for an undrain. It is absent
+  until the first command.
+- `drained_node` is True while the operator drains the whole node instead of single systems.
+- `drain_acknowledged[name]` is the state that the node has made durable. It is absent while that is
+  unknown. The command is retried until it equals `drained[name]`.
+- `drain_commanded_at[name]` is when a process last received either command.
 """
 
 from __future__ import annotations
@@ -20,6 +29,7 @@ if TYPE_CHECKING:
     from flip.simulation.world import World
 
 RETRY_INTERVAL = 0.5  # seconds between retries of an unacknowledged command
+_WHOLE_NODE = None  # in place of the systems of a drain or undrain command
 
 
 @dataclass(frozen=True)
@@ -40,17 +50,19 @@ class Drain(Scoped):
         return config.servers[node].systems
 
     def inject(self, machine: Machine, name: str) -> None:
-        if self.name is None and not machine.drained_node:
+        drains_whole_node = self.name is None
+        if drains_whole_node and not machine.drained_node:
             machine.drained_node = True
             machine.drained.pop(name, None)  # repeat the command, now for the node
             machine.drain_acknowledged.pop(name, None)
-        self._want(machine, name, True)
+        self._want(machine, name, drained=True)
 
     def clear(self, machine: Machine, name: str) -> None:
         machine.drained_node = False
-        self._want(machine, name, False)
+        self._want(machine, name, drained=False)
 
-    def _want(self, machine: Machine, name: str, drained: bool) -> None:
+    def _want(self, machine: Machine, name: str, *, drained: bool) -> None:
+        """Record the wanted state; if it is new, begin to send the command."""
         before = machine.drained.get(name)
         machine.drained[name] = drained
         if before is not drained:
@@ -59,11 +71,13 @@ class Drain(Scoped):
 
 def _drain(machine: Machine, name: str, drained: bool) -> None:
     """Retry a drain or undrain command until it is durable or superseded."""
-    if machine.drained[name] is not drained or machine.drain_acknowledged.get(name) is drained:
+    is_superseded = machine.drained[name] is not drained
+    is_durable = machine.drain_acknowledged.get(name) is drained
+    if is_superseded or is_durable:
         return
     if machine.node is not None and machine.reactor is not None and not machine.reactor.frozen:
         _send_drain(machine, name, drained)
-    if machine.drain_acknowledged.get(name) is not drained:
+    if machine.drain_acknowledged.get(name) is not drained:  # the node may have replied at once
         machine.world.schedule(RETRY_INTERVAL, lambda: _drain(machine, name, drained))
 
 
@@ -77,9 +91,10 @@ def _send_drain(machine: Machine, name: str, drained: bool) -> None:
         # The drain may spread to systems that the node does not have at present.
         for absent_system in machine.drain_acknowledged.keys() - machine.config.me.systems:
             del machine.drain_acknowledged[absent_system]
-        answer = failback.drain(None if machine.drained_node else (name,))
+        answer = failback.drain(_WHOLE_NODE if machine.drained_node else (name,))
     else:
-        answer = failback.undrain((name,) if any(machine.drained.values()) else None)
+        others_stay_drained = any(machine.drained.values())
+        answer = failback.undrain((name,) if others_stay_drained else _WHOLE_NODE)
     answer.addCallback(lambda durable: _acknowledge(machine, name, drained, durable))
 
 
@@ -120,7 +135,8 @@ def _pause(machine: Machine, name: str) -> None:
     from flip.reconciler.pauses import LONGEST  # late, because flip --help imports the faults
 
     paused = machine.check_faults.paused
-    # The system may have been renamed since the pause began.
+    # `paused` maps each paused system's current name to its name when the pause began, because a
+    # change may rename it. `machine.pausing` has the names that the operator wants to be paused.
     current_names = [current for current, original in paused.items() if original == name]
     is_paused = bool(current_names)
     wants_pause = name in machine.pausing
@@ -138,7 +154,7 @@ def _pause(machine: Machine, name: str) -> None:
         }
         pauses.end(current_names)
     else:
-        paused[name] = name
+        paused[name] = name  # not renamed yet
         pauses.begin((name,), LONGEST)
     for changed in machine.world.observers.pause_changed:
         changed(machine)

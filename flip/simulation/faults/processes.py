@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from flip.simulation.world import World
 
 STARTUP = 1.0  # seconds that the new process needs to load
+_EXIT_POLL = 0.1  # seconds between checks of whether a stopping daemon has exited
 
 
 @dataclass(frozen=True)
@@ -87,7 +88,9 @@ class Leave(_Ending):
 
     def clear(self, machine: Machine) -> None:
         if machine.node is not None and machine.leaving:
-            machine.clock.after(0.1, partial(self.clear, machine))  # it still waits for hooks
+            machine.clock.after(
+                _EXIT_POLL, partial(self.clear, machine)
+            )  # it still waits for hooks
         super().clear(machine)
 
 
@@ -169,7 +172,7 @@ class Upgrade(NodeFault):
             return
         world.note(f"{machine.id} restarts" + (f" with a handover: {reason}" if reason else ""))
         await machine.leave()
-        machine.ticket = node.next_ticket
+        machine.ticket = node.next_ticket  # lets the next run adopt the resources
         due = max(world.now + STARTUP, self.span.end or 0.0)
         world.schedule(due - world.now, partial(_start, machine))
 
@@ -248,6 +251,7 @@ class SlowGuard(FreezeGuard):
 
 
 def _unguarded(fault: NodeFault, config: Config) -> Iterator[str]:
+    """Describe each node of a fault that has no guard (lease watchdog)."""
     for node in fault.nodes:
         if not any(config.systems[name].exclusive for name in config.servers[node].systems):
             yield f"{shown(node)} has no exclusive system, so it runs no lease watchdog"
