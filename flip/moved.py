@@ -292,17 +292,25 @@ def _accepting(
     return call
 
 
+# The results of `_fits`, by function, number of positional arguments and names of the others.
+_FITTING: dict[tuple[object, ...], bool] = {}
+
+
 def _fits(
     function: Callable[..., object], args: tuple[object, ...], kwargs: dict[str, object]
 ) -> bool:
     """Return whether a function's signature accepts these arguments."""
-    from inspect import signature
+    shape = (function, len(args), *kwargs)
+    if shape not in _FITTING:
+        from inspect import signature
 
-    try:
-        signature(function).bind(*args, **kwargs)
-    except TypeError:
-        return False
-    return True
+        try:
+            signature(function).bind(*args, **kwargs)
+        except TypeError:
+            _FITTING[shape] = False
+        else:
+            _FITTING[shape] = True
+    return _FITTING[shape]
 
 
 def _with_node(
