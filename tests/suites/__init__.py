@@ -54,8 +54,6 @@ SLOW = (
     "tests.cluster.test_reply_routes",
     "tests.cluster.test_starts",
     "tests.cluster.test_unit_restarts",
-    "tests.cluster.test_verdict",
-    "tests.laws.test_preview",
     "tests.monitoring.test_status_types",
     "tests.reconfiguration.test_broken_installation",
     "tests.reconfiguration.test_config_commands.EffectTests",
