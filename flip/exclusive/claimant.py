@@ -27,6 +27,8 @@ from flip.wire.messages import ClaimNumber, Numbered
 FEWEST_TRIES = 6  # requests to an unresponsive voter within `timeout`
 EARLIER = 0.1  # fraction of the renewal interval; applied once for jitter and once for batching
 MOST_DOUBLINGS = 4  # limit of the exponential backoff after a claim fails to get a quorum
+_FIRST_BACKOFF = 1 / 4  # the longest wait after a first withdrawal, as a fraction of `timeout`
+_LEAST_BACKOFF = 1 / 4  # the shortest random wait, as a fraction of the longest
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +55,17 @@ class LeaseExtension(NamedTuple):
 class Claimant:
     """This node's claims to the data points of one exclusive system.
 
+    Each data point is in exactly one of three states:
+
+    - *idle*, before `pursue` and after `relinquish`;
+    - *claimed*, in `_batches`. The claim may be replaced (E1) or withdrawn (E6) until `begin`, and
+      never afterwards, because its resource may then be active;
+    - *backing off*, in `_backoff_until`, from a withdrawal until `expire` claims it again.
+
+    The caller must pass each request that it sends to `asked`, and each response to `heard` and
+    `answered`. It must call `expire` regularly, and send the voters a release for every claim that
+    `relinquish`, `expire` or `refused` returns.
+
     :param data: the system's data points.
     :param timeout: seconds after which a contested claim without a quorum is withdrawn (E6). An
         uncontested claim is kept, because it is only waiting for a slow voter.
@@ -71,15 +84,17 @@ class Claimant:
         self._numbers = numbers
         self._rng = rng
         self._timeout = timeout
+        self._data = frozenset(data)
+        # By data point. `relinquish` removes a data point from all of these.
         self._batches = RenewalBatches()
         self._begun: set[str] = set()  # `alive` was started, so only `down` ends these claims
-        self._contested_at: dict[str, float] = {}  # per data point, the most recent time
-        self._backoff_until: dict[str, float] = {}  # per data point whose claim was withdrawn
-        self._failures: dict[str, int] = {}  # per data point, withdrawals since its last lease
-        self._data = frozenset(data)
+        self._contested_at: dict[str, float] = {}  # when a rival was last seen
+        self._backoff_until: dict[str, float] = {}  # when to claim it again
+        self._failures: dict[str, int] = {}  # withdrawals since its last lease
         self._leftovers = set(self._data)  # possibly left by an earlier run; `down` has not run yet
+        # These two may still name claims that have ended, which their readers skip.
         self._requests: dict[int, _Request] = {}  # by nonce, oldest first
-        self._fresh: dict[str, None] = {}  # claims not yet sent to any voter
+        self._fresh: dict[str, None] = {}  # ordered set of claims not yet sent to any voter
         self._unanswered_since: dict[str, float] = {}  # per voter, its first unanswered request
 
     def switch(self, terms: LeaseTerms, data: Iterable[str], timeout: float) -> None:
@@ -168,10 +183,10 @@ class Claimant:
         for datum in [datum for datum, until in self._backoff_until.items() if until <= now]:
             del self._backoff_until[datum]
             self.pursue(datum)
-        self._batches.join(now, now - self.terms.permit)
+        self._batches.join(now, oldest=now - self.terms.permit)
         withdrawn = []
         for batch in self._batches:
-            # `split` is the time since which only a minority of the voters has granted the batch.
+            # `split` means a split vote: since that time, only a minority has granted the batch.
             if not batch.granted or _permits(batch, now):
                 batch.split = None
             elif batch.split is None:
@@ -200,33 +215,45 @@ class Claimant:
         return [(datum, number) for datum in fresh if (number := self.number(datum)) is not None]
 
     def due(self, voter: str, now: float) -> list[Numbered]:
-        """Return the claims due for a voter without `GrantRenewal`; then call `asked`."""
-        return _first_claims(self._due_batches(voter, now), None)
+        """Return the claims to request from a voter that is too old to renew them by hash."""
+        return _first_claims(self._due_batches(voter, now), count=None)
 
     def renewal(self, voter: str, now: float, most: int) -> tuple[Claims, list[Numbered]]:
         """Return the claims due for a voter: those to renew by hash, and up to `most` by name.
 
-        The hash covers all claims that the voter has currently granted, whether they are due or
-        not.
+        A hash can only renew grants, so a claim that the voter has not granted is named. The voter
+        compares the hash with all its grants to this node. If any granted claim is due, the hash
+        therefore covers all of them.
         """
         due = self._due_batches(voter, now)
         if not due:
             return {}, []
-        all_permitted = len(self._batches) == 1 and _permits(due[0], now)
-        if all_permitted and self.is_unresponsive(voter, now):
+        is_one_permitted_batch = len(self._batches) == 1 and _permits(due[0], now)
+        if is_one_permitted_batch and self.is_unresponsive(voter, now):
             return self._batches.claims(due), []  # the cheapest way to detect the voter's return
         oldest = now - self.terms.permit
-        granted = [batch for batch in self._batches if batch.granted.get(voter, NEVER) > oldest]
-        lacking = [batch for batch in due if batch.granted.get(voter, NEVER) <= oldest]
-        is_renewal_due = len(lacking) < len(due)
-        by_hash = self._batches.claims(granted) if is_renewal_due else {}
-        return by_hash, self._most_urgent(voter, lacking, most, now)
+
+        def is_granted(batch: RenewalBatch) -> bool:
+            return batch.granted.get(voter, NEVER) > oldest
+
+        by_hash: Claims = {}
+        if any(map(is_granted, due)):
+            by_hash = self._batches.claims(list(filter(is_granted, self._batches)))
+        ungranted = [batch for batch in due if not is_granted(batch)]
+        return by_hash, self._most_urgent(voter, ungranted, most, now)
 
     def by_name(self, voter: str, nonce: int, now: float, most: int) -> list[Numbered]:
         """Return up to `most` claims to request by name after a renewal's hash did not match."""
         request = self._find_request(voter, nonce)
-        batches = [] if request is None else self._batches.apart(request.claims)
+        batches = [] if request is None else self._split_off(request.claims)
         return self._most_urgent(voter, batches, most, now)
+
+    def _split_off(self, claims: Claims) -> list[RenewalBatch]:
+        """Give those of `claims` that are still current batches of their own, and return these.
+
+        What is then recorded in the batches affects no other claim (lemma 4).
+        """
+        return self._batches.apart(claims)
 
     def _due_batches(self, voter: str, now: float) -> list[RenewalBatch]:
         """Return the batches that are due, plus those nearly due, so that they stay aligned."""
@@ -249,10 +276,10 @@ class Claimant:
         return _first_claims(batches, most)
 
     def asked(self, nonce: int, voter: str, claims: Claims, now: float) -> None:
-        """Record that a request for `claims` is being sent, with a unique nonce (E2)."""
+        """Record that a request is being sent, with a unique nonce (E2); schedule its retry."""
         self._requests[nonce] = _Request(voter, now, claims)
         self._unanswered_since.setdefault(voter, now)
-        for batch in self._batches.apart(claims):
+        for batch in self._split_off(claims):
             batch.due[voter] = now + self._timeout / FEWEST_TRIES
 
     def _find_request(self, voter: str, nonce: int) -> _Request | None:
@@ -292,7 +319,7 @@ class Claimant:
         if granted is not None:
             claims = {datum: number for datum, number in granted if claims.get(datum) == number}
         next_renewal = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
-        for batch in self._batches.apart(claims):
+        for batch in self._split_off(claims):
             was_permitted = _permits(batch, now)
             batch.granted[voter] = max(sent, batch.granted.get(voter, sent))
             batch.due[voter] = max(next_renewal, batch.due.get(voter, next_renewal))
@@ -319,10 +346,11 @@ class Claimant:
         """Replace claims numbered below what a voter has seen; return the replaced ones (E1).
 
         :param refused: data points, each with the greatest number that the voter has seen from this
-            node.
+            node. If that is the current claim's number, the refusal counts as the sign of a rival.
+            If it is greater, the claim is obsolete at that voter, and would never be granted.
         """
         refused = tuple(refused)
-        self.contested(refused, now)
+        self.contested(refused, now)  # marks only the claims whose own number came back
         replaced = []
         for datum, seen in refused:
             self._numbers.rise_above(seen)
@@ -333,7 +361,10 @@ class Claimant:
         return replaced
 
     def contested(self, points: Iterable[Numbered], now: float) -> None:
-        """Record that another node holds or requests the data points of these claims."""
+        """Record that another node holds or requests the data points of these claims.
+
+        An entry whose number is not that of the current claim is ignored.
+        """
         for datum, number in points:
             if self.number(datum) == number:
                 self._contested_at[datum] = now
@@ -343,6 +374,8 @@ class Claimant:
 
         A claim has not ended while an earlier run may have left its resource active. A number above
         the current claim's is never returned, because a release covers all lower numbers.
+
+        `points` come from a voter, so this also makes later claim numbers exceed theirs (E1).
         """
         ended = []
         for datum, number in points:
@@ -365,7 +398,8 @@ class Claimant:
     def lease_end(self, datum: str) -> float:
         """Return a time until which a quorum certainly keeps its grants; requires a `deadline`.
 
-        It is not derived from the deadline, which may stem from different terms.
+        It is not derived from the deadline, which may stem from different terms. Only if a change
+        of configuration has discarded the quorum's grants does the deadline serve as a lower bound.
         """
         batch = self._batches.of[datum]
         if len(batch.granted) < self.terms.quorum:
@@ -377,13 +411,16 @@ class Claimant:
         return (batch.claims.keys() for batch in self._batches)
 
     def forfeit(self, data: Collection[str] | None = None) -> None:
-        """Void the grants, deadlines and pending requests of `data`, or of all data points."""
+        """Void the grants, deadlines and pending requests of `data`; None means all data points.
+
+        The claims remain, and are permitted again only after answers to new requests.
+        """
         if data is None:
             batches = list(self._batches)
             self._requests.clear()
         else:
             forfeited = {datum: number for datum in data if (number := self.number(datum))}
-            batches = self._batches.apart(forfeited)
+            batches = self._split_off(forfeited)
             for nonce, request in self._requests.items():
                 claims = dict(request.claims)
                 for datum in data:
@@ -414,8 +451,8 @@ class Claimant:
         failures = self._failures.get(datum, 0) + 1
         self._failures[datum] = failures
         self._batches.remove(datum)
-        longest = backoff(min(failures, MOST_DOUBLINGS), self._timeout / 4, math.inf)
-        self._backoff_until[datum] = now + self._rng.uniform(longest / 4, longest)
+        longest = backoff(min(failures, MOST_DOUBLINGS), self._timeout * _FIRST_BACKOFF, math.inf)
+        self._backoff_until[datum] = now + self._rng.uniform(longest * _LEAST_BACKOFF, longest)
 
     def _forget_requests(self, now: float) -> None:
         """Drop the requests that are too old for a grant to permit anything."""
@@ -431,4 +468,5 @@ def _permits(batch: RenewalBatch, now: float) -> bool:
 
 
 def _first_claims(batches: Iterable[RenewalBatch], count: int | None) -> list[Numbered]:
+    """Return the first `count` claims of these batches, or all of them for None."""
     return list(islice(chain.from_iterable(batch.claims.items() for batch in batches), count))

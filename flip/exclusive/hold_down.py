@@ -2,6 +2,9 @@
 
 After losing its state, or after a forced reconfiguration, a voter cannot know which leases were
 granted, so it does not vote until all of them have expired.
+
+A *revision* is a numbered configuration that the cluster has agreed on. A *forced reconfiguration*
+removes voters without their consent, and starts a new `Config.era`.
 """
 
 from __future__ import annotations
@@ -21,7 +24,11 @@ _log = Logger()
 
 
 class HoldDownMemory(Memory, frozen=True):
-    """A hold-down in progress: the voter's identity, the beginning and the end, and the cause."""
+    """A hold-down in progress, which `flip restart` passes to the next run.
+
+    :ivar name: the voter's identity (see `_name`); empty if there is no hold-down.
+    :ivar forced: whether the cause is a forced reconfiguration, rather than lost state.
+    """
 
     name: str = ""
     began: float = 0.0
@@ -36,8 +43,11 @@ class VoterHoldDown:
     another node's, lacks the marker. It is written only after a full hold-down, so a crash or stop
     in the meantime starts the hold-down again.
 
-    :param known: returns whether the cluster knew this node's storage under a revision. Lost
-        storage cannot have granted anything under a later one.
+    Construction only computes `until`. Call `resume`, if there is a previous run's memory, and then
+    `begin`.
+
+    :param known: returns whether the cluster knew this node's present storage under a revision. Any
+        former storage was lost by then, and cannot have granted anything under a later revision.
     :ivar until: the clock time at which the hold-down ends; not in the future if there is none.
     """
 
@@ -57,6 +67,7 @@ class VoterHoldDown:
         self._resumed = False  # the hold-down continues that of the previous run
         self._forced = False  # the cause is a forced reconfiguration
         self._timers = Timers(clock)
+        # If true, no configuration needs a hold-down, except after a forced reconfiguration.
         self._knows_all_grants = journal.has_grants_of(self._name)
         self._began = clock.seconds()
         self.until = self._began + self._duration(config)
@@ -67,30 +78,39 @@ class VoterHoldDown:
         This node may have voted before in a system that is added. A forced reconfiguration removes
         voters, and the leases that they granted are unknown.
         """
-        # Lost storage granted nothing under a revision that came after the cluster knew its
-        # replacement, so such a revision never extends the hold-down.
-        after_loss = config.revision > self._revision and (
-            self._storage_was_known or self._knew_storage_at(self._revision)
-        )
-        self._storage_was_known = after_loss or self._knew_storage_at(config.revision)
-        self._revision = config.revision
-        if self._name != _name(config):  # a forced reconfiguration starts a new hold-down
-            self._name = _name(config)
-            self._began = self._clock.seconds()
-            self._knows_all_grants = False
-            self._forced = True
-            after_loss = False
-        until = self.until if after_loss else self._began + self._duration(config)
+        # The lost storage has granted nothing under such a revision, so its leases do not matter.
+        postdates_loss = self._advance_revision(config.revision)
+        if self._name != _name(config):
+            self._start_forced_hold_down(config)
+            postdates_loss = False
+        required_until = self.until if postdates_loss else self._began + self._duration(config)
         now = self._clock.seconds()
-        if after_loss and until <= now:
+        if postdates_loss and self.until <= now:
             self._knows_all_grants = True
-        is_over = max(until, self.until) <= now  # a lowered lease does not end it sooner
-        if until > max(self.until, now):
-            self.until = until
+        is_extended = required_until > max(self.until, now)
+        is_over = max(required_until, self.until) <= now  # a lowered lease does not end it sooner
+        if is_extended:
+            self.until = required_until
             self._timers.clear()
             self.begin()
         elif is_over and any(config.id in system.voters for system in config.systems.values()):
             self._end()  # earlier runs' grants have expired, and this run's are in the journal
+
+    def _advance_revision(self, revision: int) -> bool:
+        """Move on to a revision; return whether the storage was known under an earlier one."""
+        was_known_earlier = revision > self._revision and (
+            self._storage_was_known or self._knew_storage_at(self._revision)
+        )
+        self._storage_was_known = was_known_earlier or self._knew_storage_at(revision)
+        self._revision = revision
+        return was_known_earlier
+
+    def _start_forced_hold_down(self, config: Config) -> None:
+        """Take the identity of the new era, and count the hold-down from now."""
+        self._name = _name(config)
+        self._began = self._clock.seconds()
+        self._knows_all_grants = False
+        self._forced = True
 
     def memory(self) -> HoldDownMemory:
         """Return the hold-down; nothing once it has ended, because grants may have followed."""
@@ -102,13 +122,17 @@ class VoterHoldDown:
         """Continue the previous run's hold-down, during which this node has granted nothing."""
         needs_hold_down = self.until > self._began
         if memory.name == self._name and needs_hold_down:
+            # This run's duration counts from the former beginning, but never shortens the wait.
             self.until = max(memory.until, memory.began + self.until - self._began)
             self._began = memory.began
             self._forced = memory.forced
             self._resumed = True
 
     def _duration(self, config: Config) -> float:
-        """Return the seconds from the start of the hold-down until all unknown grants expire."""
+        """Return the seconds from the start of the hold-down until all unknown grants expire.
+
+        That is the longest time for which this voter would keep a grant of a configured lease.
+        """
         if self._knows_all_grants:
             return 0.0
         systems = (system for system in config.systems.values() if config.id in system.voters)

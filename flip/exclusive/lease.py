@@ -7,6 +7,7 @@ lease / (1 - r) in real time, and at most lease x (1 + r) / (1 - r) by the voter
 from __future__ import annotations
 
 import hashlib
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -49,8 +50,9 @@ class LeaseTerms:
     """The lease parameters of one exclusive system; times are in seconds.
 
     :ivar margin: the time reserved at the end of the lease for `down` to finish: the hook timeout,
-        the time to kill the hook, and the guard's latency. With a provider, it covers the kernel's
-        delay in expiring an address. With a fence, it is a fixed part of the lease.
+        the time to kill the hook, and the latency of the guard (the lease watchdog). With a
+        provider, it covers the kernel's delay in expiring an address. In a fenced system, it is all
+        of the lease but the fraction `SERVING`.
     :ivar fenced: whether the watchdog device enforces the end of the lease.
     """
 
@@ -85,4 +87,4 @@ class LeaseTerms:
 
     def asked_for(self) -> int:
         """Return the lease in whole milliseconds, rounded up, as sent in requests."""
-        return int(-(-self.lease * 1000 // 1))
+        return math.ceil(self.lease * 1000)

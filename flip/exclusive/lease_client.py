@@ -45,6 +45,7 @@ from flip.wire.messages import (
 BURST = 1500
 SAMPLE = 50
 SLICE = 150  # data points requested from a voter per event-loop iteration
+_NONCE_BITS = 63  # so that a nonce fits a signed 64-bit integer
 TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
 
 
@@ -147,7 +148,7 @@ class LeaseClient:
     def unreachable(self, system: str) -> dict[str, float]:
         """Return `Claimant.unreachable`, without the voters that may still be in hold-down."""
         now = self._clock.seconds()
-        # A hold-down that began by this time is over.
+        # A hold-down that began by this time is over, and the voter has had time to answer.
         cutoff = now - self._longest_hold_down - self._timeout
         return {
             voter: seconds
@@ -199,10 +200,11 @@ class LeaseClient:
     def _renew_by_hash(self, name: str, voter: str, claims: Claims, now: float) -> None:
         claimant = self.permits[name].claimant
         last_claims, digest = self._last_renewal.get(name, ({}, b""))
+        # Hashing thousands of claims is costly, and they are usually the very same object.
         if claims is not last_claims and claims != last_claims:
             digest = claims_hash(claims)
         self._last_renewal[name] = claims, digest
-        nonce = self._rng.getrandbits(63)
+        nonce = self._rng.getrandbits(_NONCE_BITS)
         lease = claimant.terms.asked_for()
         claimant.asked(nonce, voter, claims, now)
         self._transport.send(
@@ -218,7 +220,9 @@ class LeaseClient:
         now = self._now()
         claimant.heard(sender, answer.nonce)
         if answer.same:
-            self._apply_extension(answer.system, claimant.answered(sender, answer.nonce, None, now))
+            all_claims = None  # of the renewal with this nonce
+            extension = claimant.answered(sender, answer.nonce, all_claims, now)
+            self._apply_extension(answer.system, extension)
         else:
             named = claimant.by_name(sender, answer.nonce, now, BURST)
             self._ask_by_name(answer.system, sender, named, now)
@@ -235,11 +239,12 @@ class LeaseClient:
         lease = claimant.terms.asked_for()
         empty_request = GrantRequest(0, 0, 0, name, voter_hash, lease, ())
         for chunk in self._transport.split(points[:SLICE], empty_request):
-            nonce = self._rng.getrandbits(63)
+            nonce = self._rng.getrandbits(_NONCE_BITS)
             claimant.asked(nonce, voter, dict(chunk), now)
             self._transport.send(voter, GrantRequest(0, 0, nonce, name, voter_hash, lease, chunk))
 
     def _ask_for_more(self) -> None:
+        """Request the next `SLICE` of the postponed claims, except those that have ended since."""
         now = self._now()
         unasked = self._unasked
         self._unasked = {}
@@ -261,8 +266,10 @@ class LeaseClient:
         extension = permit.claimant.answered(sender, answer.nonce, answer.granted, self._now())
         self._apply_extension(answer.system, extension)
         # A late grant for a claim that has ended is answered with a release (E6).
-        self._transport.release(sender, answer.system, permit.claimant.over(answer.granted))
-        permit.unsent_releases += permit.claimant.refused(answer.refused, self._now())
+        ended = permit.claimant.over(answer.granted)
+        self._transport.release(sender, answer.system, ended)
+        replaced = permit.claimant.refused(answer.refused, self._now())
+        permit.unsent_releases += replaced
         if permit.unsent_releases:
             self._act_soon()
 
@@ -278,7 +285,8 @@ class LeaseClient:
         permit = self.permits.get(query.system)
         if permit is not None:
             permit.claimant.contested(query.points, self._now())
-            self._transport.release(sender, query.system, permit.claimant.over(query.points))
+            ended = permit.claimant.over(query.points)
+            self._transport.release(sender, query.system, ended)
 
     def _on_forced_release(self, step: ForcedRelease) -> None:
         """Handle a release forced by the guard, which voids the data point's grants."""

@@ -93,9 +93,10 @@ class LeasePermit:
         first = next(iter(data))  # all data points of a batch have the same deadline
         deadline = self.claimant.deadline(first)
         downs = self._downs
-        if len(data) < self.claimant.count:
+        if len(data) < self.claimant.count:  # a batch with all claims needs no filtered copy
             downs = {datum: downs[datum] for datum in data if datum in downs}
         if deadline is not None and downs:
+            # Only the watchdog device needs the end of the lease, which follows the deadline (E12).
             end = self.claimant.lease_end(first) if self.claimant.terms.fenced else None
             self.guard.arm(CommonDeadline(self._system, downs, deadline, end))
 
@@ -104,7 +105,7 @@ class LeasePermit:
         if not self._downs:
             return
         for data in self.claimant.alike():
-            started = next(filter(self._downs.__contains__, data), None)
+            started = next((datum for datum in data if datum in self._downs), None)
             if started is not None:
                 yield started, data
 
@@ -125,11 +126,12 @@ class LeasePermit:
         """Describe why a lease lapsed; return "" after a forfeit, which is reported separately."""
         now = self._seconds()
         terms = self.claimant.terms
-        answers = self.claimant.grants(datum)
-        if len(answers) < terms.quorum:
+        grants = self.claimant.grants(datum)
+        if len(grants) < terms.quorum:
             return ""
-        quorum_time = sorted(answers.values())[-terms.quorum]
-        silent = [voter for voter in terms.voters if answers.get(voter, 0.0) <= quorum_time]
+        quorum_time = sorted(grants.values())[-terms.quorum]
+        # The voters whose newer grant would have extended the lease; 0.0 stands for no grant.
+        silent = [voter for voter in terms.voters if grants.get(voter, 0.0) <= quorum_time]
         return (
             f"lease not renewed by a quorum of voters for {now - quorum_time:.1f} s"
             f" (no response from {', '.join(silent)}); releasing before the lease expires"

@@ -86,7 +86,10 @@ class LeaseServer:
             )
 
     def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
-        """Return whether a request is ignored for a configuration mismatch, and log it if so."""
+        """Return whether a request is ignored for a configuration mismatch, and log it if so.
+
+        One that renews a fenced claim which a change has ended is exempt (E13).
+        """
         objection = self.voter.objection(request)
         if objection is None or self.voter.prolonged(sender, request, self._clock.seconds()):
             return False
@@ -98,7 +101,10 @@ class LeaseServer:
         self._award(self.voter.release(sender, release.system, release.points, now))
 
     def _polled(self, sender: str, poll: GrantPoll) -> None:
-        """Test the disk with the write that a grant needs. Concurrent polls share that write."""
+        """Tell an owner, before its handover, whether this voter could grant a new lease.
+
+        An empty write tests the disk, and concurrent polls share it. Silence means no.
+        """
         if poll.system not in self.voter.systems or self.voter.abstains(self._clock.seconds()):
             return
         is_syncing = bool(self._polls)
@@ -155,9 +161,9 @@ class LeaseServer:
     ) -> None:
         empty_answer = GrantAnswer(0, 0, nonce, system)
         for chunk in self._transport.split(granted, empty_answer):
-            self._transport.send(to, GrantAnswer(0, 0, nonce, system, chunk))
+            self._transport.send(to, GrantAnswer(0, 0, nonce, system, granted=chunk))
         for chunk in self._transport.split(refused, empty_answer):
-            self._transport.send(to, GrantAnswer(0, 0, nonce, system, (), chunk))
+            self._transport.send(to, GrantAnswer(0, 0, nonce, system, refused=chunk))
 
     def _log_mismatch(self, sender: str, system: str, objection: str) -> None:
         now = self._clock.seconds()

@@ -26,7 +26,8 @@ class RenewalBatch:
     :ivar granted: per voter, the send time of the newest request that it granted.
     :ivar due: per voter, the time of the next request; a missing voter is due at once.
     :ivar deadline: the time at which the resources must be released.
-    :ivar split: the time since which some voters, but no quorum, have granted the claims.
+    :ivar split: the start of a split vote, in which some voters, but no quorum, have granted the
+        claims; otherwise None. It is unrelated to the splitting of batches.
     """
 
     claims: dict[str, ClaimNumber] = field(default_factory=dict)
@@ -61,6 +62,7 @@ class RenewalBatches:
     def add(self, datum: str, number: ClaimNumber) -> None:
         """Add a claim, replacing any existing claim to the data point."""
         self.remove(datum)
+        # A new claim may share only a batch that has no grants, which it would otherwise inherit.
         batch = next(reversed(self._batches), None)
         if batch is None or not batch.blank:
             batch = RenewalBatch()
@@ -89,7 +91,7 @@ class RenewalBatches:
 
     def apart(self, claims: Claims) -> list[RenewalBatch]:
         """Split off and return batches with exactly these claims, ignoring claims that ended."""
-        if claims is self._all_claims:
+        if claims is self._all_claims:  # the snapshot from `claims`, and none has changed since
             return list(self._batches)
         parts: defaultdict[RenewalBatch, dict[str, ClaimNumber]] = defaultdict(dict)
         for datum, number in claims.items():
@@ -119,14 +121,14 @@ class RenewalBatches:
         """
         if len(self._batches) <= 1:
             return
-        alike: defaultdict[Hashable, list[RenewalBatch]] = defaultdict(list)
+        by_state: defaultdict[Hashable, list[RenewalBatch]] = defaultdict(list)
         for batch in self._batches:
             if batch.deadline > now:
                 valid_grants = frozenset(
                     (voter, sent) for voter, sent in batch.granted.items() if sent > oldest
                 )
-                alike[batch.deadline, batch.split, valid_grants].append(batch)
-        for group in alike.values():
+                by_state[batch.deadline, batch.split, valid_grants].append(batch)
+        for group in by_state.values():
             *smaller, largest = sorted(group, key=lambda batch: len(batch.claims))
             for batch in smaller:
                 largest.claims.update(batch.claims)

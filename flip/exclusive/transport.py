@@ -1,4 +1,8 @@
-"""The transport for lease messages: UDP to peers, and a direct call to this node itself."""
+"""The transport for lease messages: UDP to peers, and a direct call to this node itself.
+
+The first two fields of every message are the sender's incarnation and configuration digest. They
+are 0 here, and the gossip protocol fills them in.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +30,11 @@ class LeaseChannel(Protocol):
 
     answers: dict[type[Datagram], Callable[[str, Any], None]]
 
-    def grant(self, peer: str, message: GrantMessage, /) -> None: ...
+    def grant(self, peer: str, message: GrantMessage, /) -> None:
+        """Send a lease message of any type to a peer; this grants nothing by itself."""
 
-    def peer_version(self, peer: str) -> int: ...
+    def peer_version(self, peer: str) -> int:
+        """Return the protocol version that is used with a peer."""
 
 
 class LeaseTransport:
@@ -58,7 +64,7 @@ class LeaseTransport:
             self._protocol.grant(to, message)
 
     def renews(self, to: str) -> bool:
-        """Return whether a voter supports `GrantRenewal`."""
+        """Return whether a voter supports `GrantRenewal`, which the oldest protocol lacks."""
         return to == self.me or self._protocol.peer_version(to) > OLDEST_VERSION
 
     def release(self, to: str, system: str, points: Collection[Numbered]) -> None:

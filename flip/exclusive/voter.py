@@ -6,6 +6,10 @@ an *award* until it is on disk, and is not sent before then (E1). Each positive 
 after its release, or when all promises have ended (E3). Leases are in milliseconds, as in the
 messages; all other times are in seconds.
 
+The word "fence" has two meanings. A *fenced system* (`System.fence`) relies on the watchdog device.
+`System.fenced` lists data points behind a *lease barrier*: a resource is moving between them, so
+nobody may get their lease.
+
 `LeaseServer` drives this class. It does no network I/O: events and the time are arguments, and
 responses are return values. Rules E1 to E14 are defined in docs/internals/leases.md.
 """
@@ -92,6 +96,8 @@ class _History:
 class _GrantDigest:
     """A cached digest of one holder's grants, valid until a grant or release changes them.
 
+    A renewal by hash sets only `renewed`, so that its cost does not depend on the number of grants.
+
     :ivar lease: the requested lease, in milliseconds.
     :ivar longer: those of `points` whose stored lease is longer.
     :ivar renewed: the time of the last renewal, or None once it is copied to each data point.
@@ -133,6 +139,11 @@ def _allows(systems: Mapping[str, _FencedSystem], point: Point, node: str) -> bo
 class Voter:
     """Grants leases on the data points of the systems for which this node is a voter.
 
+    The caller must write every returned `PendingGrant` to `store` at once, and call `settle` when
+    the write has ended. In between, the data point is in `_awarded`, and its grant cannot expire.
+    Every other grant in the store has its times in `_answered` and `_promised`. These lag behind
+    the renewals by hash, so read them through `_last_answer` and `expiry`.
+
     :param timeout: seconds for which a refused request is remembered.
     :param now: the start time of this process; stored grants count as renewed then (E4).
     :param barred: returns whether this node is barred from voting, regardless of configuration.
@@ -157,13 +168,14 @@ class Voter:
         self._store = store
         self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
         self._fenced_systems: dict[str, _FencedSystem] = {}
-        self._outgoing: dict[Point, _Outgoing] = {}
+        self._outgoing: dict[Point, _Outgoing] = {}  # may include ended ones; see `outgoing`
         self.switch(config, timeout, hold_down_until)
         self._answered = dict.fromkeys(store.grants(), now)  # when each grant was last renewed
         self._promised = {  # until when each grant must be kept (E3)
             point: now + kept(grant.lease / 1000) for point, grant in store.grants().items()
         }
-        self._shortened: dict[str, float] = {}  # by system: when the `_shorten`ed promises end
+        # By system: by when the promises end that were made before `_shorten` lowered their lease.
+        self._shortened: dict[str, float] = {}
         self._histories: dict[tuple[Point, str], _History] = {}  # by data point and node
         self._waiting: dict[Point, dict[str, _Waiting]] = {}  # by data point, then claimant
         self._awarded: dict[Point, PendingGrant] = {}  # not on disk yet
@@ -177,11 +189,11 @@ class Voter:
         self._claimants: dict[str, frozenset[str]] = {}
         self._data: dict[str, frozenset[str]] = {}
         self._voter_hashes: dict[str, bytes] = {}
-        self._leases: dict[str, int] = {}
+        self._leases: dict[str, int] = {}  # the longest that may be requested
         for name, system in config.systems.items():
             if config.id in system.voters:
                 self._claimants[name] = frozenset(config.servers_of(name))
-                self._data[name] = frozenset(system.data) - system.fenced  # except moving resources
+                self._data[name] = frozenset(system.data) - system.fenced  # the lease barrier
                 self._voter_hashes[name] = voters_hash(system.voters)
                 self._leases[name] = LeaseTerms.of(system).asked_for()
         self._note_outgoing(config)
@@ -234,13 +246,16 @@ class Voter:
             return set()
         name = request.system
         grants = self._store.grants()
-        return {
-            (datum, claim.number)
-            for (system, datum), claim in self._outgoing.items()
-            if system == name and claim.node == sender
-            if request.voters == self._voter_hashes.get(name, claim.voters)
-            if request.lease <= max(grants[system, datum].lease, self._leases.get(name, 0))
-        }
+        renewable = set()
+        for (system, datum), claim in self._outgoing.items():
+            if system != name or claim.node != sender:
+                continue
+            # E9 still applies. If this node no longer votes in the system, the former values count.
+            voters = self._voter_hashes.get(name, claim.voters)
+            longest_lease = max(grants[system, datum].lease, self._leases.get(name, 0))
+            if request.voters == voters and request.lease <= longest_lease:
+                renewable.add((datum, claim.number))
+        return renewable
 
     def _admits(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
         """Return whether the active configuration allows the sender to make this request."""
@@ -271,7 +286,10 @@ class Voter:
         return self._promised[point]
 
     def longer_lease_left(self, system: System, now: float) -> float:
-        """Return the seconds for which a promise of more than a system's lease may still bind."""
+        """Return the seconds for which a promise of more than a system's lease may still bind.
+
+        Some changes of configuration must wait for that (E14). The result is 0 if there is none.
+        """
         lease = LeaseTerms.of(system).asked_for()
         ends = [now, self._shortened.get(system.name, now)]
         for point, grant in self._store.grants().items():
@@ -331,6 +349,7 @@ class Voter:
         elif grant is not None and (grant.node, grant.number) == (sender, number):
             self._renew_grant(grant, claim, reply, now)
         elif any(holder != sender for holder in self._unleased(point)):
+            # A different node may still serve it from before the system became exclusive.
             reply.refused.append((datum, history.seen))
         elif grant is None or self._has_expired(point, now):
             reply.awards.append(claim)
@@ -364,11 +383,12 @@ class Voter:
         name = renewal.system
         if self.abstains(now):
             return None
-        if not self._admits(sender, renewal):  # a mismatch makes the sender name its claims
+        if not self._admits(sender, renewal):
+            # Outgoing claims are renewed only by name, and False makes the sender name them.
             return False if self.prolonged(sender, renewal, now) else None
         key = sender, name, renewal.lease
         if key not in self._digests:
-            self._digests[key] = self._digest(*key)
+            self._digests[key] = self._digest(sender, name, renewal.lease)
         digest = self._digests[key]
         if digest.hash != renewal.points or self._store.doubtful:
             return False
@@ -408,6 +428,7 @@ class Voter:
             if datum not in self._data[name] or point in self._awarded:
                 continue
             history = self._histories.get((point, node))
+            # A grant of an earlier run has no history until its holder names the claim again.
             if history is None or history.released < grant.number == history.seen:
                 yield datum, grant.number
 
@@ -429,7 +450,8 @@ class Voter:
         """Release the sender's claims up to these numbers; return grants for waiting claimants.
 
         A holder can end its grant even if a change has since taken the system from it, or has
-        fenced the data point. Otherwise the next owner would wait for the lease to expire.
+        put the data point behind a lease barrier. Otherwise the next owner would wait for the lease
+        to expire.
         """
         freed = []
         for datum, number in points:
@@ -453,7 +475,10 @@ class Voter:
     def next_expiry(self, points: Iterable[Point] | None = None) -> float | None:
         """Return the next expiry that a claimant awaits, among `points` or all grants, or None."""
         grants = self._store.grants()
-        contested = self._waiting if points is None else filter(self._waiting.__contains__, points)
+        contested: Iterable[Point] = self._waiting
+        if points is not None:
+            contested = (point for point in points if point in self._waiting)
+        # An award has no expiry yet, so the caller asks again after `settle`.
         awaited = (point for point in contested if point in grants and point not in self._awarded)
         return min(map(self.expiry, awaited), default=None)
 
@@ -492,7 +517,8 @@ class Voter:
                 del waiting[node]
             grant = self._store.grants().get(point)
             is_free = grant is None or self._has_expired(point, now)
-            if not self._is_grantable(point) or (is_free and point in self._store.doubtful):
+            is_doubtful = is_free and point in self._store.doubtful  # no award until a write (E4)
+            if not self._is_grantable(point) or is_doubtful:
                 waiting.clear()
             elif is_free:
                 award = self._pop_next_claim(point, waiting)
@@ -514,7 +540,7 @@ class Voter:
 
     def _note_claim(self, point: Point, node: str, number: ClaimNumber) -> _History:
         """Record that a node has used a claim number, and return its history for the data point."""
-        history = self._histories.setdefault((point, node), _History(NONE, NONE))
+        history = self._histories.setdefault((point, node), _History(seen=NONE, released=NONE))
         history.seen = max(history.seen, number)
         self._drop_digests()
         return history

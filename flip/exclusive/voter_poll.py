@@ -45,7 +45,10 @@ class _Poll:
     overdue: bool = False
 
     def silent(self, now: float, seconds: float = STUCK) -> list[str]:
-        """Return the voters that have not answered in the last `seconds`."""
+        """Return the voters that have not answered in the last `seconds`.
+
+        By default, an answer counts for as long as a voter's write may hang without an alarm.
+        """
         return [
             voter for voter in self.voters if now - self.answered.get(voter, -math.inf) >= seconds
         ]
@@ -65,9 +68,9 @@ class VoterPoll:
         self._clock = clock
         self._transport = transport
         self._roster = roster
-        self._nonces = count(boot // 2)
-        self._polls: dict[str, _Poll] = {}
-        self._valid_until: dict[str, float] = {}
+        self._nonces = count(boot // 2)  # halved, so that counting up stays within 64 bits
+        self._polls: dict[str, _Poll] = {}  # by system
+        self._valid_until: dict[str, float] = {}  # by system: until when `confirm` returns True
         self._timers = Timers(clock)
         transport.answer(CanGrant, self._answered)
 
@@ -124,7 +127,10 @@ class VoterPoll:
             call_each(self.observers, system)
 
     def _review(self, system: str) -> None:
-        """Mark a poll as overdue, or end it if no handover waits, as after `flip undrain`."""
+        """Mark a poll as overdue, or end it if no handover waits, as after `flip undrain`.
+
+        The observers make a waiting handover call `confirm`, which sets `wanted` again.
+        """
         poll = self._polls[system]
         if poll.wanted:
             poll.wanted = False
