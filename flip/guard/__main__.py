@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from flip.process.spool import Spool
 
 # The directory that contains the package `flip`.
-ROOT = os.path.dirname(os.path.realpath(__file__))
-for _ in range(2):
-    ROOT = os.path.dirname(ROOT)
+ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 
 NICENESS = -10  # deadlines matter more than throughput
 FLUSH_TIMEOUT = 1.0  # seconds to wait for standard error to be flushed at exit
+_STDIN = 0
+_STDERR = 2
 
 
 def main() -> None:
@@ -49,20 +49,22 @@ def main() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
     def prepare() -> None:
+        """Undo the guard's privileges in a hook's process, before exec."""
         _restore_limits(niceness, limits)
         expose()
 
     clock_id = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     loop = Loop(
-        lambda: time.clock_gettime(clock_id),
-        socket.socket(fileno=os.dup(0)),
-        lock_path,
-        os.environb,
-        lambda text: _log_line(node, text),
-        prepare,
+        clock=lambda: time.clock_gettime(clock_id),
+        connection=socket.socket(fileno=os.dup(_STDIN)),
+        lock=lock_path,
+        environ=os.environb,
+        log_line=lambda text: _log_line(node, text),
+        prepare=prepare,
     )
+    # Leave only the loop's descriptor, so that closing it really ends the connection.
     with open(os.devnull, "rb") as devnull:
-        os.dup2(devnull.fileno(), 0)
+        os.dup2(devnull.fileno(), _STDIN)
     if realtime_problem is not None:
         loop.note(f"runs without real-time priority: {realtime_problem}")
     sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
@@ -93,7 +95,7 @@ def _log_line(node: str, text: str) -> None:
     from flip.process.systemd import is_journal
 
     # journald adds its own timestamp, and reads the severity "warning" from this prefix.
-    prefix = "<4>" if is_journal(2, os.environ) else time.strftime("%Y-%m-%dT%H:%M:%S%z ")
+    prefix = "<4>" if is_journal(_STDERR, os.environ) else time.strftime("%Y-%m-%dT%H:%M:%S%z ")
     for line in escape_text(text).splitlines():
         _log_spool().put(f"{prefix}[flip-guard {node}] {line}\n")
 
@@ -108,7 +110,7 @@ def _log_spool() -> Spool[str]:
     from flip.process.sinks import SharedStream
     from flip.process.spool import Spool
 
-    stream = SharedStream(2, Event())
+    stream = SharedStream(_STDERR, Event())
     spool = Spool(
         lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
         lambda count, seconds: (

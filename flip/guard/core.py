@@ -51,6 +51,10 @@ class GuardCore:
     The surrounding loop reports events with `receive`, `lost` and `ended`. It calls `act`
     afterwards, and again at the time that `due` returns.
 
+    `_points` has the state of every data point that is not idle. A hook starts only from
+    `_pending`, so whatever may make one startable adds its data point there. `_deferred` postpones
+    that, during the pause before a retry or while a hook of an earlier guard still runs.
+
     :param clock: returns the node's time in seconds.
     :param lock: acquires the lock that permits running hooks.
     :param report: sends a report to the daemon.
@@ -106,7 +110,7 @@ class GuardCore:
         """Handle an order from the daemon."""
         match order:
             case Begin():
-                self._lock.longest = order.longest
+                self._lock.longest = order.longest  # the longest hook timeout
             case Arm():
                 self._arm(order)
             case ArmFenced():
@@ -136,7 +140,7 @@ class GuardCore:
         self._keeper.retire()
         for point, state in list(self._points.items()):
             state.orders.clear()
-            state.release_duration = None
+            state.release_duration = None  # nobody is left to acknowledge a forced release
             if state.at is not None:
                 self._force_release(point, state, LOST)
             self._kill_alive(state, LOST)
@@ -149,7 +153,7 @@ class GuardCore:
         :param last_line: the last line of the hook's output.
         """
         running = self._running[number]
-        reason = running.escalation.verdict or failure
+        reason = running.escalation.verdict or failure  # a hook that was signalled has failed
         step = running.step
         running.group_call.ended(None if reason is None else failed(step, reason, last_line))
         self._lock.ended((step.system, step.datum))
@@ -197,6 +201,7 @@ class GuardCore:
         if self._earliest_deadline is not None:
             times.append(self._earliest_deadline)
         if self._needs_lock() and (self._pending or not self._lock.held):
+            # With the lock, this is now, so that the next batch of pending hooks starts at once.
             times.append(self._lock.next_attempt(self._clock()))
         device_due = self._keeper.due(locked=self._lock.held)
         if device_due is not None:
@@ -204,6 +209,7 @@ class GuardCore:
         return min(times, default=None)
 
     def _arm(self, order: Arm) -> None:
+        """Set deadlines. After a forced release, they are ignored until the daemon disarms."""
         self._keeper.serve_until(order.deadlines)
         for call in order.downs:
             self._state((call.system, call.datum)).down = call
@@ -232,7 +238,7 @@ class GuardCore:
                 # The daemon has run any `down` that is still queued here itself. The system may no
                 # longer be exclusive, in which case nothing serializes its hooks with the guard's.
                 for order in state.take_orders("down"):
-                    self._report(Ended(order.number, None, 0.0))
+                    self._report(Ended(order.number, failure=None, duration=0.0))
                 self._forget_idle(point, state)
 
     def _run(self, order: Run) -> None:
@@ -270,8 +276,8 @@ class GuardCore:
                 continue
             if state.at > now:
                 self._watch_deadline(state.at)
-            elif not state.runs("down"):
-                self._force_release(point, state, PASSED)  # otherwise that `down`'s result decides
+            elif not state.runs("down"):  # if that `down` fails, the deadline is watched again
+                self._force_release(point, state, PASSED)
 
     def _force_release(self, point: Point, state: GuardedPoint, reason: str) -> None:
         state.at = None
@@ -292,7 +298,10 @@ class GuardCore:
     def _refuse_alives(self, state: GuardedPoint, reason: str) -> None:
         """Fail every queued `alive` of a data point."""
         for order in state.take_orders("alive"):
-            self._report(Ended(order.number, f"{order.call.hook.name}: {reason}", 0.0))
+            self._refuse(order, reason)
+
+    def _refuse(self, order: Run, reason: str) -> None:
+        self._report(Ended(order.number, f"{order.call.hook.name}: {reason}", duration=0.0))
 
     def _escalate(self, running: RunningCall) -> None:
         signal = running.escalate(self._clock())
@@ -332,7 +341,7 @@ class GuardCore:
             return True
         forced_down_due = state.release_cause is not None and point not in self._deferred
         if forced_down_due and state.down is not None:
-            self._launch(point, state, state.down, [])
+            self._launch(point, state, state.down, orders=[])
             return True
         alives = state.take_orders("alive")
         while alives:
@@ -342,7 +351,7 @@ class GuardCore:
                 state.orders += alives
                 self._launch(point, state, order.call, [order])
                 return True
-            self._report(Ended(order.number, f"{order.call.hook.name}: {refusal}", 0.0))
+            self._refuse(order, refusal)
         self._forget_idle(point, state)
         return False
 
@@ -370,7 +379,7 @@ class GuardCore:
             else:
                 failure = self._start_program(running, step)
             if failure is None:
-                return
+                return  # the program is running, and `ended` continues the call
             running.group_call.ended(failure)
         self._finish(running, running.group_call.failure)
 
@@ -389,7 +398,8 @@ class GuardCore:
         # relies on the time limit alone. An `alive` normally dies with its guard, but not after it
         # has switched to a different user.
         # Units have no time limit of flip's, but systemd orders their jobs itself.
-        self._lock.extend(point, self._clock() + SLACK if step.hook.units else running.limit)
+        limit_without_pid = self._clock() + SLACK if step.hook.units else running.limit
+        self._lock.extend(point, limit_without_pid)
         try:
             pid = self._hooks.start(running.number, step, running.limit)
         except (OSError, ValueError) as error:
@@ -419,9 +429,8 @@ class GuardCore:
             self._report(Ended(order.number, failure, now - running.began))
         if call.event == "down":
             if running.disarmed and state.at is not None:
-                self._watch_deadline(
-                    state.at
-                )  # it belongs to the next claim, whose `alive` is queued
+                # This deadline belongs to the next claim, whose `alive` is queued, so it must stay.
+                self._watch_deadline(state.at)
             elif failure is None:
                 self._released(point, state, now - running.began)
             else:
@@ -436,7 +445,7 @@ class GuardCore:
         if state.release_cause is not None:
             state.release_cause = None
             self._report(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
-            if not self._daemon_exited:
+            if not self._daemon_exited:  # remember it until the daemon disarms the data point
                 state.release_duration = duration
 
     def _down_failed(self, point: Point, state: GuardedPoint, reason: str, now: float) -> None:

@@ -52,6 +52,8 @@ CHECK_INTERVAL = 0.05  # seconds between deadline checks while no guard responds
 # The backoff, in seconds, after a guard fails to start.
 FIRST_PAUSE = 0.05
 LONGEST_PAUSE = 5.0
+_MOST_DOUBLINGS = 16  # of that pause; this only keeps the power from overflowing
+_FEEDER_SILENCE = 3  # the guard may be silent for the watchdog device's timeout divided by this
 
 _log = Logger()
 
@@ -91,6 +93,9 @@ class RemoteGuard:
     may only be starved of CPU, so it is left alone until something depends on it. If a deadline
     passes meanwhile, the daemon, which is evidently running, performs the release itself.
 
+    `_armed` and `_ordered` are all that a new guard must be told. A forced release removes its data
+    point from `_armed`, and is remembered until the caller arms or disarms that again.
+
     :param connect: starts a guard and returns the connection, or raises OSError. Its arguments are
         the callbacks for reports and for the loss of the connection.
     :param runner: runs hooks in this process.
@@ -121,8 +126,10 @@ class RemoteGuard:
         self._no_standby_before = 0.0  # the earliest time at which to start another standby
         self._timers = Timers(clock)
         self._armed: dict[Point, Deadline] = {}
-        self._released_by_guard: set[Point] = set()  # force-released, and remembered, by the guard
-        self._released_here: dict[Point, float] = {}  # released by the fallback, with the duration
+        # Force-released by the active guard, which ignores their deadlines until they are disarmed.
+        self._released_by_guard: set[Point] = set()
+        # Released by the fallback, with the duration. A later `down` succeeds without running.
+        self._released_here: dict[Point, float] = {}
         self._ordered: dict[int, _OrderedHook] = {}  # by order number
         self._last_order_number = 0
         self._failed_starts = 0  # since a guard last responded
@@ -163,7 +170,7 @@ class RemoteGuard:
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """Set deadlines; see `Guard.arm`."""
         acknowledged = self._released_by_guard.intersection(deadlines)
-        if acknowledged:
+        if acknowledged:  # a new claim, whose deadline the guard would otherwise ignore
             self.disarm(sorted(acknowledged))
         self._armed.update(deadlines)
         for point in deadlines:
@@ -204,16 +211,16 @@ class RemoteGuard:
             handle.link.send(messages.HostStopping())
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
-        """Observe forced releases; see `Guard.on_let_go`."""
+        """Call `observer` at each stage of a forced release, by a guard or by the fallback."""
         if observer not in self._release_observers:  # it may also come through a `ServiceGuard`
             self._release_observers.append(observer)
 
     def on_trouble(self, observer: Callable[[str | None], None]) -> None:
-        """Observe the guard's problems; see `Guard.on_trouble`."""
+        """Call `observer` with each problem of the guard, and with None when it has recovered."""
         self._problem_observers.append(observer)
 
     def on_absence(self, observer: Callable[[bool], None]) -> None:
-        """Observe long absences of the guard; see `Guard.on_absence`."""
+        """Call `observer` with True after `ABSENCE` without a guard, and False on its return."""
         self._absence_observers.append(observer)
 
     @property
@@ -226,7 +233,7 @@ class RemoteGuard:
 
     def start(self) -> None:
         """Start a guard; see `Guard.start`."""
-        self._timers.stopped = False
+        self._timers.stopped = False  # it may start again after `stop`
         self._start()
 
     def stop(self) -> Deferred[None]:
@@ -280,7 +287,11 @@ class RemoteGuard:
         fencing = self.fencing
         if active is None or not active.ready or active.dismissed:
             self._fallback.stand_in()
-        elif fencing is not None and active.ping_age >= fencing.timeout / 3 and fencing.armed:
+        elif (
+            fencing is not None
+            and active.ping_age >= fencing.timeout / _FEEDER_SILENCE
+            and fencing.armed
+        ):
             self._set_problem("does not feed the watchdog device; restarting it")
             active.dismiss()
 
@@ -311,7 +322,9 @@ class RemoteGuard:
         self._failed_starts += 1
         # Not `backoff`: a running daemon of an earlier version may import this module, and its
         # `flip.durations` lacks that function.
-        wait = min(LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._failed_starts - 1, 16))
+        wait = min(
+            LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._failed_starts - 1, _MOST_DOUBLINGS)
+        )
         if self._active is None:
             self._timers.start(wait, self._start)
 
@@ -324,7 +337,11 @@ class RemoteGuard:
         self._timers.start(0, self._check)
 
     def _check(self) -> None:
-        """Check for a missing or unresponsive guard, and run the releases that cannot wait."""
+        """Check for a missing or unresponsive guard, and run the releases that cannot wait.
+
+        A guard is *absent* while it is missing, starting, or has left a ping unanswered for
+        `PATIENCE`. The longer that lasts, the more of its work the daemon takes over.
+        """
         active = self._active
         now = self._clock.seconds()
         if active is not None:
@@ -377,6 +394,7 @@ class RemoteGuard:
     def _count_absence(self, now: float) -> None:
         """Add to the time without a guard, and notify the observers when it reaches `ABSENCE`."""
         before = self._absent_seconds
+        # A longer gap between two checks is a stall of the daemon, or a time with a guard.
         self._absent_seconds += min(now - self._absence_counted_at, 2 * CHECK_INTERVAL)
         self._absence_counted_at = now
         if before < ABSENCE <= self._absent_seconds:
@@ -425,7 +443,7 @@ class RemoteGuard:
         self._released_by_guard.clear()
         for number, ordered in list(self._ordered.items()):
             if ordered.pid is not None and ordered.call.event == "alive":
-                handle.link.kill_group(ordered.pid)
+                handle.link.kill_group(ordered.pid)  # only a `down` may outlive its guard
             ordered.pid = None
             if ordered.killed:
                 self._fail(number, "cancelled")
@@ -434,7 +452,7 @@ class RemoteGuard:
             return
         if not handle.dismissed:
             self._set_problem("exited unexpectedly; restarting it")
-        if handle.ready:
+        if handle.ready:  # it has worked, so there is no reason to back off
             self._failed_starts = 0
             self._start()
         else:
@@ -476,8 +494,8 @@ class RemoteGuard:
             case Started(number, pid):
                 if number in self._ordered:
                     self._ordered[number].pid = pid
-            case OutputLine(system, event, datum, error, line):
-                log = _log.warn if error else _log.info
+            case OutputLine(system, event, datum, is_stderr, line):
+                log = _log.warn if is_stderr else _log.info
                 names = {"system": system, "event": event, "datum": datum}
                 log("{system}: {event} {datum} output: {line}", **names, line=line)
             case Ended():
@@ -527,7 +545,7 @@ class RemoteGuard:
             if ordered.call.event == "alive":
                 self._fail(number, PASSED)
             elif step.stage is ReleaseStage.ENDED:
-                self._ended(Ended(number, None, step.duration))
+                self._ended(Ended(number, failure=None, duration=step.duration))
         self._on_release(step)
 
     def _on_release(self, step: ForcedRelease) -> None:

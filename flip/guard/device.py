@@ -32,7 +32,10 @@ DISABLE = 0x0001  # WDIOS_DISABLECARD
 
 
 def _ioctl_number(number: int, size: int, *, writes: bool = False) -> int:
-    """Return the number of a watchdog ioctl that reads a structure, and may also write it."""
+    """Return the number of a watchdog ioctl that reads a structure, and may also write it.
+
+    These are the macros _IOR and _IOWR of <asm/ioctl.h>, as <linux/watchdog.h> uses them.
+    """
     bits_swapped = os.uname().machine.startswith(("ppc", "mips", "sparc", "alpha"))
     read, write = (1 << 30, 1 << 31) if bits_swapped else (1 << 31, 1 << 30)
     return read | (write if writes else 0) | size << 16 | ord("W") << 8 | number
@@ -86,7 +89,8 @@ def inspect(path: str) -> Inspection:
 def host_problems(path: str, directory: str, leases: Mapping[str, float]) -> dict[str, str]:
     """Return `evident_problems` for a node with this state directory, in any user's process."""
     if os.path.exists(directory) and not os.access(directory, os.R_OK):
-        return evident_problems(path, leases, inspect, lambda: True)  # not the node's user
+        # A different user can check neither the record nor the node's permission for the device.
+        return evident_problems(path, leases, inspect, ours=lambda: True)
     device = LinuxWatchdog(directory)
     return evident_problems(path, leases, device.inspect, lambda: device.has_armed(path))
 
@@ -128,6 +132,7 @@ class LinuxWatchdog:
         """Set the shortest timeout from `seconds` on that the driver accepts, and return it."""
         with _as_unusable_device(self._path):
             current = self._ioctl(GET_TIMEOUT)
+            # Try longer ones only while they would improve on the current timeout.
             for request in range(seconds, max(current, seconds + 1)):
                 with suppress(OSError):  # out of range, or the timeout is fixed
                     self._ioctl(SET_TIMEOUT, request)
@@ -140,9 +145,10 @@ class LinuxWatchdog:
             os.write(self._fd, b"\0")
 
     def close(self, *, disarm: bool) -> None:
-        """Close the device."""
+        """Close the device. Unless it is disarmed, Linux takes this as a keepalive."""
         if disarm:
-            # The magic character takes effect late if a hook is between fork and exec.
+            # The magic character "V" disarms at the last close. That is late if a hook is between
+            # fork and exec, and still has the descriptor, so the ioctl stops the device first.
             with suppress(OSError):
                 self._ioctl(SET_OPTIONS, DISABLE)
             with suppress(OSError):

@@ -44,6 +44,17 @@ class DeviceKeeper:
 
     Only the holder of the takeover lock opens the device, because no other process knows what is
     active. A process that has it open may keep using it: no `alive` can start elsewhere meanwhile.
+    (That lock lets only one of a node's guards, or the daemon in their place, run hooks.)
+
+    The device is in one of three states:
+
+    - *disarmed*: there is no record. The device is inspected every `INSPECTION` seconds. A new path
+      or timeout is *tried* once, by arming and disarming it, to learn what the driver makes of it.
+    - *open*: this process has armed it, and the record exists.
+    - *left armed*: the record exists, but this process does not have the device open. It opens the
+      device if the rule allows a keepalive. Otherwise the host is reset, unless the releases end.
+
+    Every active data point is in `ends`. The owner calls `act` after each event, and at `due`.
 
     :param device: None if no system will ever be fenced.
     :ivar ends: when the lease of each fenced data point ends, in seconds on the node's clock.
@@ -61,21 +72,25 @@ class DeviceKeeper:
         self._clock = clock
         self._optional_device = device
         self._report = report
+        # The settings.
         self._path: str | None = None  # the configured device
-        self._wanted = 0  # the `wanted_timeout`; 0 as long as no system has been fenced
+        self._wanted = 0  # the delay to aim at (`wanted_timeout`); 0 until a system is fenced
+        # The data points.
+        self._deadlines: dict[Point, float] = {}  # when the release of each is due
         self._active: set[Point] = set()  # from the start of `alive` until `down` succeeds
+        # The record and the device.
         self._recorded: Arming | None = None  # not None while this node has the device armed
         self._open = False
         self._record_was_read = False  # at least once
         self._record_is_current = False  # it was read since this process took the lock
         self._timeout = 0  # in seconds, as the driver reports it
         self._driver = PUNCTUAL  # of the device that was last inspected
-        self._deadlines: dict[Point, float] = {}  # when the release of each data point is due
         # The path and the wanted timeout for which `_timeout` was last set.
         self._asked: tuple[str, int] | None = None
         self._fed_at = -math.inf
         self._next_attempt = -math.inf  # the earliest time to inspect, open or retry the device
-        self._problem: str | None = None
+        # For `report`.
+        self._problem: str | None = None  # the last error, until a keepalive succeeds
         self._reported: DeviceState | None = None
 
     @property
@@ -94,8 +109,8 @@ class DeviceKeeper:
         if not self._wanted or self._open:
             return False
         if not self._record_was_read:
-            return True
-        if self._recorded is not None:
+            return True  # an earlier process may have left the device armed
+        if self._recorded is not None:  # it is left armed, and is opened as soon as that is safe
             return self._may_feed(self._timeout, self._active)
         untried = self._path is not None and self._asked != (self._path, self._wanted)
         return untried and self._clock() >= self._next_attempt
@@ -136,16 +151,19 @@ class DeviceKeeper:
             self._disarm()
 
     def admit(self, point: Point) -> str | None:
-        """Arm the device for an `alive`; return None if it may start. Requires the lock."""
+        """Arm the device for an `alive`; return why that must not start, or None if it may.
+
+        The caller must hold the takeover lock.
+        """
         if point not in self.ends:
-            return None
+            return None  # it is not fenced
         points = frozenset((*self._active, point))
         try:
             if not self._open:
                 self._open_device(points)
             if (
                 self._recorded is None
-                or not self._open
+                or not self._open  # the rule did not allow opening it
                 or not self._may_feed(self._timeout, points)
             ):
                 return "the watchdog device would not reset this host before a lease ends"
@@ -170,7 +188,7 @@ class DeviceKeeper:
                 self._tend()
         except UnusableDevice as error:
             self._failed(error)
-        if self._open and not self._active:
+        if self._open and not self._active:  # this also ends a trial
             self._disarm()
         self._report_changes()
 
@@ -178,8 +196,9 @@ class DeviceKeeper:
         wanted = 0
         if self._asked is not None:
             _, wanted = self._asked
-        state = DeviceState(self._recorded is not None, self._timeout, wanted, self._problem)
-        if self._record_was_read and state != self._reported:
+        is_armed = self._recorded is not None
+        state = DeviceState(is_armed, self._timeout, wanted, self._problem)
+        if self._record_was_read and state != self._reported:  # until then, `is_armed` is a guess
             self._reported = state
             self._report(state)
 
@@ -204,7 +223,7 @@ class DeviceKeeper:
             self._close()
         self._active.clear()
         self._recorded = None
-        self._record_was_read = True
+        self._record_was_read = True  # so that this process does not ask for the lock to read it
         self._record_is_current = False
 
     def _deactivate(self, point: Point) -> None:
@@ -219,19 +238,25 @@ class DeviceKeeper:
 
     def _last_keepalive(self, timeout: float, point: Point) -> float:
         """Return the latest time at which a data point's lease allows a keepalive."""
-        expiry = self.ends[point] - RESET_DELAY
-        safe = expiry - 2 * self._driver.countdowns * timeout
-        # This is later only under an inherited lease. Two timeouts cover one delay of any driver.
-        needed = min(self._deadlines.get(point, -math.inf), expiry - 2 * timeout)
-        return max(safe, needed)
+        latest_expiry = self.ends[point] - RESET_DELAY  # of the device
+        # One delay for this keepalive, and one for the keepalive that closing the device sends.
+        by_rule = latest_expiry - 2 * self._driver.countdowns * timeout
+        # The exception for an inherited lease, which is later only under such a lease: feed until
+        # the release is due, while one delay still fits. Two timeouts cover that of any driver.
+        by_exception = min(self._deadlines.get(point, -math.inf), latest_expiry - 2 * timeout)
+        return max(by_rule, by_exception)
 
     def _closing_time(self) -> float | None:
-        """Return when to close a device that may no longer be fed, or None to keep it open."""
+        """Return when to close a device that may no longer be fed, or None to keep it open.
+
+        Closing sends a last keepalive, which gives the release one more delay. It happens shortly
+        before the device would expire, unless the reset would then follow the end of a lease.
+        """
         end = min(self.ends[point] for point in self._active)
-        latest = end - RESET_DELAY - self._driver.countdowns * self._timeout
-        if self.keep_open or self._clock() > latest:
+        latest_close = end - RESET_DELAY - self._driver.countdowns * self._timeout
+        if self.keep_open or self._clock() > latest_close:
             return None
-        return min(self._fed_at + self._timeout, latest) - self._timeout / KEEPALIVES
+        return min(self._fed_at + self._timeout, latest_close) - self._timeout / KEEPALIVES
 
     @property
     def _timeout_to_request(self) -> int:
@@ -268,18 +293,20 @@ class DeviceKeeper:
         if path is None:
             raise UnusableDevice("no system is fenced any more")
         inspection = self._inspect(path)
-        if inspection.active:
+        if inspection.active:  # it is counting down, and keeps the timeout that it has
             self._timeout = inspection.timeout
-        timeout = inspection.timeout if inspection.active else self._timeout_to_request
+            timeout = inspection.timeout
+        else:
+            timeout = self._timeout_to_request
         if not self._may_feed(timeout, points):
             self._next_attempt = self._clock() + RETRY
             return
-        if self._recorded is None:
+        if self._recorded is None:  # first, so that a successor never finds it armed without one
             self._record(Arming(path, frozenset(self._active)))
         try:
             self._device.open(path)
         except UnusableDevice:
-            if not inspection.active:
+            if not inspection.active:  # it is still disarmed
                 self._erase_record()
             raise
         self._open = True
@@ -297,7 +324,6 @@ class DeviceKeeper:
         if not self._active:
             return
         if not self._may_feed(self._timeout, self._active):
-            # The second delay is spent on the release, by the keepalive that closing sends.
             closing = self._closing_time()
             if closing is not None and now >= closing:
                 self._close()
@@ -347,4 +373,4 @@ class DeviceKeeper:
         if self._open or self._recorded is None:  # else a predecessor may be about to close it
             self._problem = str(error)
         if self._recorded is None:
-            self._asked = None
+            self._asked = None  # try the device again

@@ -9,7 +9,9 @@ that the loss of a guard alone resets no host.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
+from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
@@ -25,6 +27,13 @@ from flip.timers import Timers
 UNRESPONSIVE = "the lease watchdog did not respond in time"
 TENDING = 0.05  # seconds between looks at the watchdog device
 BATCH = 8  # hooks started per event-loop iteration
+
+
+class _Failures(NamedTuple):
+    """The consecutive failures of a data point's `down`, and the time of the next attempt."""
+
+    attempts: int = 0
+    retry_at: float = -math.inf
 
 
 class FallbackGuard:
@@ -52,7 +61,7 @@ class FallbackGuard:
         self.switch(longest)
         self._waiting: dict[Point, HookCall] = {}
         self._running: set[Point] = set()
-        self._failures: dict[Point, tuple[int, float]] = {}  # consecutive failures, retry time
+        self._failures: dict[Point, _Failures] = {}
         self._timers = Timers(clock)
 
     def switch(self, longest: float) -> None:
@@ -63,7 +72,7 @@ class FallbackGuard:
         """Release data points, except those whose `down` is running or in backoff."""
         now = self._clock.seconds()
         for point, down in downs.items():
-            _, retry_at = self._failures.get(point, (0, now))
+            retry_at = self._failures.get(point, _Failures()).retry_at
             if point not in self._running and retry_at <= now:
                 self._waiting[point] = down
         if self._waiting and not self._timers.pending(self._start_waiting):
@@ -88,15 +97,15 @@ class FallbackGuard:
             self._standing_in = False
         else:
             if self._standing_in:
-                self._lock.take(self._clock.seconds(), lambda text: None)
-            if self._lock.held:
+                self._lock.take(self._clock.seconds(), note=lambda text: None)
+            if self._lock.held:  # also for a release, because no guard can feed the device then
                 self._fencing.keeper.act(locked=True)
             self._timers.start(TENDING, self._tend)
         self._unlock_if_idle()
 
     def _start_waiting(self) -> None:
         now = self._clock.seconds()
-        if self._waiting and self._lock.take(now, lambda text: None):
+        if self._waiting and self._lock.take(now, note=lambda text: None):
             unblocked = [
                 point for point in self._waiting if self._lock.blocked_until(point, now) is None
             ]
@@ -119,12 +128,12 @@ class FallbackGuard:
 
     def _start(self, point: Point, down: HookCall) -> None:
         now = self._clock.seconds()
-        failures, _ = self._failures.get(point, (0, now))
+        failures = self._failures.get(point, _Failures()).attempts
         timeout = extended(down.timeout, failures)
         self._running.add(point)
         if self._fencing is not None and self._fencing.armed:
             self._timers.ensure(0, self._tend)
-        self._lock.extend(point, now + timeout + SLACK)
+        self._lock.extend(point, now + timeout + SLACK)  # the next holder waits for this hook
         # The runner sends SIGTERM at the timeout, whereas a guard sends SIGKILL by then.
         call = down._replace(timeout=timeout - grace(timeout))
         done = self._runner.run(call)
@@ -136,9 +145,8 @@ class FallbackGuard:
         self._finish(point, ForcedRelease(point, ReleaseStage.ENDED, "", result.duration))
 
     def _failed(self, failure: Failure, point: Point) -> None:
-        failures, _ = self._failures.get(point, (0, 0.0))
-        failures += 1
-        self._failures[point] = failures, self._clock.seconds() + pause(failures)
+        failures = self._failures.get(point, _Failures()).attempts + 1
+        self._failures[point] = _Failures(failures, self._clock.seconds() + pause(failures))
         self._finish(point, ForcedRelease(point, ReleaseStage.FAILED, failure.getErrorMessage()))
 
     def _finish(self, point: Point, step: ForcedRelease) -> None:

@@ -25,17 +25,24 @@ IN_USE = "is in use by a different program, such as systemd (RuntimeWatchdogSec=
 
 
 def wanted_timeout(lease: float) -> int:
-    """Return the timeout that suits a lease, in seconds; see `Driver.timeout_for`."""
+    """Return the delay until a reset that suits a lease, in whole seconds.
+
+    Two delays of a quarter each fit into the part of the lease that follows `SERVING`.
+    `Driver.timeout_for` converts the delay to the timeout to request.
+    """
     return max(1, int(lease / 4))
 
 
 def longest_timeout(lease: float) -> float:
-    """Return the longest timeout with which the device can be fed until the release starts."""
+    """Return the longest delay with which the device can be fed until the release starts."""
     return (lease * (1 - SERVING) - RESET_DELAY) / 2
 
 
 def required_lease(delay: int) -> int:
-    """Return the shortest `lease`, in milliseconds, for a reset that takes `delay` seconds."""
+    """Return the shortest `lease`, in milliseconds, for a reset that takes `delay` seconds.
+
+    This is the inverse of `longest_timeout`, rounded up to whole seconds.
+    """
     return math.ceil((2 * delay + RESET_DELAY) / (1 - SERVING)) * 1000
 
 

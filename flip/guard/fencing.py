@@ -48,7 +48,7 @@ class Fencing:
     :ivar wanted: the `wanted_timeout`, in seconds; 0 if nothing has ever been fenced.
     :ivar state: as last reported by a guard.
     :ivar is_inherited: returns whether an earlier version ran with a `watchdog_device` and a lease;
-        see `Inspection.objection`.
+        see `Inspection.objection`. The owner replaces the default with the journal's answer.
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:
@@ -124,12 +124,12 @@ class Fencing:
     def shortfalls(self) -> dict[str, str]:
         """Return the systems that this node may own although a reset can be late, with reasons."""
         excluded = self.problems()
-        return {
-            system: reason
-            for path, inspection in self._inspections.items()
-            for system, lease in self._leases.items()
-            if system not in excluded and (reason := inspection.shortfall(path, lease))
-        }
+        reasons = {}
+        for path, inspection in self._inspections.items():
+            for system, lease in self._leases.items():
+                if system not in excluded and (reason := inspection.shortfall(path, lease)):
+                    reasons[system] = reason
+        return reasons
 
     def foresee(self, configured: str | None, lease: float) -> str | None:
         """Return why the device in use cannot protect a lease of this length, or None.
@@ -161,14 +161,18 @@ class Fencing:
     def _with_real_minimum(self, inspection: Inspection) -> Inspection:
         """Add a minimum that the driver does not publish, if it has rounded a request up."""
         request = inspection.driver.timeout_for(self.state.wanted)
-        rounded = 0 < request < self.state.timeout and self.state.timeout == inspection.timeout
-        return inspection._replace(shortest=inspection.timeout) if rounded else inspection
+        was_rounded_up = 0 < request < self.state.timeout  # 0: no guard has set a timeout yet
+        if was_rounded_up and self.state.timeout == inspection.timeout:  # it still has that timeout
+            return inspection._replace(shortest=inspection.timeout)
+        return inspection
 
     def _want(self, timeout: int) -> None:
         self.wanted = timeout
-        self.keeper.use(None, timeout)
+        # Without a path, this keeper never arms the device, but only takes it over from a guard.
+        self.keeper.use(path=None, timeout=timeout)
 
     def _present_timeout(self, path: str) -> int:
+        """Return a device's timeout in seconds, but at least 1, because 0 means "never fenced"."""
         try:
             return max(1, self._device.inspect(path).timeout)
         except UnusableDevice:

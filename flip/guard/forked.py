@@ -22,8 +22,9 @@ from flip.programs.escalation import kill_group
 from flip.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL, HookOutput
 from flip.programs.spawning import discard_output
 
-PR_SET_PDEATHSIG = 1
-CANNOT_EXEC = 127
+PR_SET_PDEATHSIG = 1  # from <linux/prctl.h>
+CANNOT_EXEC = 127  # the exit status of a child that has not reached the hook, as in a shell
+_SHORTEST_ALARM = 0.001  # seconds; 0 would disable the timer
 
 # Called with a hook's number, its failure or None, and its last line of output.
 Ended = Callable[[int, str | None, str], None]
@@ -101,7 +102,10 @@ class ForkedHooks:
         pipes: list[int],
         mask: set[int | signal.Signals],
     ) -> NoReturn:
-        """Set up the forked child and exec the hook."""
+        """Set up the forked child and exec the hook; `mask` is the signal mask to restore.
+
+        If that fails, the child writes the errno to the last pipe, which `_Child.close` reads.
+        """
         out, err, exec_error = pipes
         try:
             os.setsid()
@@ -110,7 +114,7 @@ class ForkedHooks:
                 # If the guard died before the prctl call, the signal would never be sent.
                 if os.getppid() != self._guard_pid:
                     os._exit(CANNOT_EXEC)
-            signal.setitimer(signal.ITIMER_REAL, max(limit - self._clock(), 0.001))
+            signal.setitimer(signal.ITIMER_REAL, max(limit - self._clock(), _SHORTEST_ALARM))
             self._prepare()
             for stream, fd in enumerate((self._null, out, err)):
                 os.dup2(fd, stream)

@@ -22,7 +22,7 @@ from flip.process import realtime
 from flip.programs.escalation import kill_group
 from flip.programs.spawning import above_standard_streams, spawn
 
-PROGRAM = Path(__file__).parent
+PROGRAM = Path(__file__).parent  # Python runs this directory's __main__.py
 LIMIT = 1.0  # seconds allowed for flushing the last orders when closing
 
 
@@ -55,10 +55,12 @@ class ProcessLink(LineOnlyReceiver):
         self._lost = lost
         self._closing: Deferred[None] | None = None
         self._reaped = False
+        # -I and -S ignore the PYTHON* variables and site-packages; -B writes no bytecode.
+        flags = "-IS" if writes_bytecode else "-ISB"
         ours, theirs = socket.socketpair()
-        with ours:
+        with ours:  # the reactor adopts a duplicate
             try:
-                self.pid = _start("-IS" if writes_bytecode else "-ISB", words, environ, theirs)
+                self.pid = _start(flags, words, environ, theirs)
             finally:
                 theirs.close()
             ours.setblocking(False)

@@ -40,7 +40,7 @@ class GuardLock:
         self._daemon = daemon
         self._daemon_lock = os.path.join(os.path.dirname(path), "lock")  # see flip.journal.disk
         self._note = note
-        self._fd = -1
+        self._fd = -1  # the locked file; -1 unless this process holds the lock
         self._record = VolatileFile(path)
         self._record_fd = -1  # equal to `_fd` if the record is on the disk
         self._line_count = 0
@@ -48,7 +48,10 @@ class GuardLock:
         self._warned = False
 
     def take(self) -> dict[Point, OrphanedHook] | None:
-        """Try to take the lock; see `TakeoverLock.take`."""
+        """Try to take the lock; return the previous holder's hooks, or None if it is refused.
+
+        An unusable file counts as a lock that was taken, without any hooks.
+        """
         if self._is_superseded():
             return None
         try:
@@ -66,6 +69,7 @@ class GuardLock:
             self._warn_once(error)
             return {}
         self._fd = fd
+        # The previous holder may have kept its record in the lock file or in the volatile one.
         orphans = _parse_record(os.pread(fd, LARGEST, 0))
         try:
             self._open_record()
@@ -99,7 +103,7 @@ class GuardLock:
         return False
 
     def give_up(self) -> None:
-        """Release the lock; see `TakeoverLock.give_up`."""
+        """Release the lock, leaving the recorded hooks, but no PID to kill, to the next holder."""
         if self._fd >= 0:
             lines = [_record_line(point, hook) for point, hook in self._running.items()]
             self._overwrite("".join(("0\n", *lines)) if lines else "")
@@ -110,7 +114,7 @@ class GuardLock:
             self._record_fd = -1
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
-        """Record a running hook; see `TakeoverLock.extend`."""
+        """Record that a hook may run until `until`; 0 means that it has exited."""
         if self._fd < 0:
             return
         if until:
@@ -142,7 +146,7 @@ class GuardLock:
             path = self._path if os.path.getsize(self._path) else self._record.for_reading()[0]
             with open(path, encoding="ascii", errors="replace") as file:
                 holder = file.readline()
-            if holder.strip().isdecimal() and int(holder) > 1:
+            if holder.strip().isdecimal() and int(holder) > 1:  # neither "no holder" nor init
                 os.kill(int(holder), signal.SIGKILL)
 
     def _rewrite(self) -> None:

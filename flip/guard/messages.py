@@ -41,8 +41,10 @@ class ArmFenced(NamedTuple):
 
 
 class UseDevice(NamedTuple):
-    """The settings of the watchdog device; see `DeviceKeeper.use`.
+    """The settings of the watchdog device.
 
+    :ivar path: the device for the next arming; None if no system is fenced any more.
+    :ivar timeout: the delay until a reset to aim at, in seconds.
     :ivar ends: the ends of all fenced leases. They must arrive with the settings, because a guard
         that knows of no lease disarms the device.
     """
@@ -200,6 +202,7 @@ def _plain(value: Any) -> Any:
 
 
 def _call(plain: Any) -> HookCall:
+    """Rebuild a call from the list of its fields, which are in the order of `HookCall`."""
     hook, event, system, datum, config, node, timeout, members, undo = plain
     return HookCall(
         _hook(hook),
@@ -215,7 +218,7 @@ def _call(plain: Any) -> HookCall:
 
 
 def _hook(plain: Any) -> Hook:
-    name, argv, *arguments = plain
+    name, argv, *arguments = plain  # `_plain` omits the third element if it is None
     return Hook(name, tuple(argv), tuple(arguments[0]) if arguments else None)
 
 

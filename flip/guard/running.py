@@ -16,6 +16,7 @@ from flip.programs.groups import GroupCall
 PART = 4  # the grace period is at most the timeout divided by this
 LEAST = 0.01  # seconds that a group member's hook gets after the group's time is up
 LONGEST = 10.0  # upper bound, in seconds, for an extended timeout
+_MOST_DOUBLINGS = 16  # of a timeout; this only keeps the power from overflowing
 PASSED = "the lease deadline passed"
 SLACK = 0.1  # seconds after the timeout by which a live guard has sent SIGKILL
 
@@ -45,7 +46,7 @@ def extended(timeout: float, late: int) -> float:
     :param late: the number of consecutive runs that timed out.
     """
     # Not `backoff`, for the reason given in `RemoteGuard._start_later`.
-    return max(timeout, min(timeout * 2.0 ** min(late, 16), LONGEST))
+    return max(timeout, min(timeout * 2.0 ** min(late, _MOST_DOUBLINGS), LONGEST))
 
 
 def grace(timeout: float) -> float:
@@ -112,6 +113,7 @@ class GuardedPoint:
     """The guard's state for one data point, discarded when idle.
 
     :ivar at: the deadline, or None if the data point is not armed.
+    :ivar down: the hook that a forced release runs.
     :ivar release_cause: the cause of the forced release in progress, if any.
     :ivar release_duration: the duration of a completed forced release, until the daemon
         acknowledges it.

@@ -55,7 +55,8 @@ class TakeoverLock(Protocol):
 class LockWaiter:
     """Acquires the takeover lock for one guard, and tracks its predecessor's orphaned hooks.
 
-    :ivar longest: the longest hook timeout of all exclusive systems, in seconds.
+    :ivar longest: the longest hook timeout of all exclusive systems, in seconds. The owner must set
+        it before `take`.
     """
 
     def __init__(self, lock: TakeoverLock) -> None:
@@ -124,7 +125,7 @@ class LockWaiter:
 
     def ended(self, point: Point) -> None:
         """Record that a data point's hook has exited."""
-        self._lock.extend(point, 0.0)
+        self._lock.extend(point, until=0.0)
 
     def give_up(self) -> None:
         """Release the lock, if held. Call this only when no hook is running."""
