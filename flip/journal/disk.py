@@ -17,8 +17,8 @@ from flip.journal import wal
 from flip.service_files import make_directory, open_file
 
 BUSY_TIMEOUT = 1.0  # seconds for which another SQLite client may delay a transaction
-REGISTER = "register.json"
-AGREEMENT = "agreement.json"
+REGISTER = "register.json"  # the file of the grant store
+AGREEMENT = "agreement.json"  # the file of the consensus on the configuration
 LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
 HEADROOM = 64 * 1024  # free bytes that a running node needs to open the database again
 
@@ -64,7 +64,7 @@ class Disk(Protocol):
         """Replace a file atomically, and block until it is durable."""
 
     def reject(self, mark: str, name: str = REGISTER) -> str:
-        """Rename an unreadable saved file; return its new name."""
+        """Rename an unreadable saved file to end in `mark`, a timestamp; return its new name."""
 
     def await_writable(self, *, touch: bool) -> None:
         """Block while the file system is frozen or, with `touch`, cannot change a file's times."""
@@ -76,7 +76,7 @@ class Disk(Protocol):
         """Record that the database is complete again."""
 
     def set_aside(self, mark: str) -> str:
-        """Rename an unreadable database; return its new name."""
+        """Rename an unreadable database to end in `mark`, a timestamp; return its new name."""
 
 
 class StateDirectory:
@@ -91,7 +91,7 @@ class StateDirectory:
         self._stale = path / "journal.stale"
         self._lock = DirectoryLock(path)
         self._files: set[Path] = set()  # the state that is known to have existed
-        self._index_fd: int | None = None
+        self._index_fd: int | None = None  # see `_read_index`
         self._has_connected = False
 
     @property
@@ -140,7 +140,7 @@ class StateDirectory:
         # Mode 0600, because hook configs may contain secrets.
         os.close(open_file(self._database, os.O_RDWR))
         self._expect_files(self._database)
-        former_index = wal.index_of(self._database)
+        former_index = wal.index_of(self._database)  # first, because SQLite rebuilds it
         database = sqlite3.connect(
             self._database, timeout=BUSY_TIMEOUT, isolation_level=None, check_same_thread=False
         )

@@ -71,7 +71,9 @@ class GrantStore:
     :param in_thread: runs a blocking write off the reactor thread.
     :param report: reports a one-time error to the operator.
     :param report_persistent: reports a persistent error; it is called repeatedly.
-    :ivar voter: see `_File`. After changing it, `drained` or `drain_scope`, wait for `durable`.
+    :ivar voter: the node whose grants are all here; None if that is uncertain. After changing it,
+        `drained`, `drain_scope` or `roles`, wait for `durable`.
+    :ivar roles: the state of the systems that follow a primary, which is stored as it is.
     :ivar error: why the last write failed; None if it succeeded.
     :ivar doubtful: the data points whose grants on disk may differ from those in memory.
     """
@@ -90,8 +92,8 @@ class GrantStore:
         self.roles: dict[str, Any] | None = None
         self.error: str | None = None
         self.doubtful: set[Point] = set()
-        self._entries: dict[Point, bytes] = {}  # cached JSON: every write includes all grants
         self._grants: dict[Point, Grant] = {}
+        self._entries: dict[Point, bytes] = {}  # the JSON of each, as every write includes them all
         self._disk = disk
         self._now = now
         self._report = report
@@ -136,7 +138,7 @@ class GrantStore:
             f"the grant store is {how}. Drained systems restored from the state database:"
             f" {systems}. If that is wrong, run 'flip drain' or 'flip undrain'"
         )
-        self._dirty = bool(drained)
+        self._dirty = bool(drained)  # save the restored flags
         return _File(drained=[*drained])
 
     def close(self, *, flush: bool = True) -> bool:
@@ -217,6 +219,7 @@ class GrantStore:
 
     def _prepare(self) -> Callable[[], frozenset[Point]]:
         """Return a function that writes a snapshot and returns the `doubtful` entries it covers."""
+        # These are the fields of `_File`, assembled by hand in order to use the cached JSON.
         grants = msgspec.Raw(b"[%b]" % b",".join(self._entries.values()))
         fields = {"voter": self.voter, "drained": sorted(self.drained), "grants": grants}
         if self.drain_scope is not None:
@@ -250,7 +253,8 @@ class GrantStore:
 
 def _with_checksum(content: bytes) -> bytes:
     """Append a checksum as the last member of a JSON object; older versions ignore it."""
-    return content[:-1] + b',"checksum":%d}' % zlib.crc32(content[:-1])
+    unclosed = content[:-1]  # without the final brace
+    return unclosed + b',"checksum":%d}' % zlib.crc32(unclosed)
 
 
 def _checked(content: bytes) -> bytes:

@@ -82,6 +82,7 @@ class Journal:
 
     def close(self) -> None:
         """Flush and close the journal; unlock the directory unless a write is in progress."""
+        # If the database's write hangs, a blocking write of the grant store would hang too.
         finished = self._grant_store.close(flush=not self._writer.writing)
         self._writer.close()
         if finished and not self._writer.writing:
@@ -131,7 +132,10 @@ class Journal:
         return self._contents.incarnation
 
     def remember_incarnation(self, incarnation: int) -> None:
-        # A claim number may already have advanced it beyond the record's incarnation.
+        """Raise `incarnation`, above which the next run starts.
+
+        It never drops, because a lease's claim number may already have raised it further.
+        """
         highest = max(incarnation, self._contents.incarnation)
         self._contents.incarnation = highest
         self._writer.write(partial(Store.remember, name="incarnation", value=highest))
@@ -301,18 +305,19 @@ class Journal:
         self._contents.downs = [*self._contents.downs, now][-DOWNS_KEPT:]
         self._writer.write(
             partial(Store.note_down, time=now),
-            partial(Store.remember, name="buried", value=incarnation),
+            partial(Store.remember, name="buried", value=incarnation),  # its stored name
         )
         return True
 
     def downs_since(self, seconds: float) -> int:
         """Return how often this node was voted down in the last `seconds`."""
         now = self._now()
+        # `abs`, because the wall clock may have been set back.
         return sum(abs(now - time) <= seconds for time in self._contents.downs)
 
     def trust(self, system: str) -> QuarantineRecord:
         """Return this node's quarantine record for a system."""
-        return self._contents.trust.get(system, QuarantineRecord(0, 0))
+        return self._contents.trust.get(system, QuarantineRecord(level=0, version=0))
 
     def remember_trust(self, system: str, trust: QuarantineRecord) -> None:
         """Store this node's quarantine record for a system."""

@@ -27,13 +27,17 @@ def state_files(directory: Path) -> list[str]:
 
 
 def _entries(directory: Path) -> list[str]:
+    """Return the names of state files that exist in a directory, even as a link or a directory."""
     history = sorted(glob.glob(f"{HISTORY}/*.json", root_dir=directory))
     names = (*STATE, *(name for name in history if Path(name).stem.isdecimal()))
     return [name for name in names if os.path.lexists(directory / name)]
 
 
 def occupants(source: Path, target: Path) -> list[str]:
-    """Return the entries of `target` that the state needs, except for a copy of `source`."""
+    """Return the entries of `target` that have the name of a state file, and so are in the way.
+
+    The files of an earlier copy of `source` do not count, because `move` sets them aside.
+    """
     identity = _identity(source)
     is_copy = identity is not None and identity == _identity(target)
     copied = state_files(target) if is_copy else ()
@@ -75,10 +79,11 @@ def move(source: Path, target: Path, mark: str) -> None:
         make_directory(incoming)
         stack.callback(shutil.rmtree, incoming, ignore_errors=True)
         names = state_files(source)
+        # Copy everything first, so that a failed copy replaces none of the state in `target`.
         for name in names:
             _copy(source / name, _prepared(incoming, name))
             sync(incoming / name)
-            _prepared(target, name)
+            _prepared(target, name)  # only creates the directories for the rename
         for name in state_files(target):
             (target / name).rename(_prepared(aside, name))
         for name in names:

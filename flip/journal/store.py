@@ -165,8 +165,11 @@ class Contents:
     :ivar voted_down_incarnation: the highest incarnation at which this node is recorded as voted
         down.
     :ivar trust: the quarantine records, by system.
-    :ivar unleased: see `Journal.unleased`.
-    :ivar inherited_fences: see `Journal.inherit_fences`; None until that has been called.
+    :ivar downs: the wall-clock times at which this node was voted down; unrelated to `down` hooks.
+    :ivar drained: a copy of the grant store's drained systems, in case that file is lost.
+    :ivar unleased: the last claims of failed peers that had no lease: ID, resource, system, datum.
+    :ivar inherited_fences: each `watchdog_device` and lease with which an earlier version ran here;
+        None until `Journal.inherit_fences` has been called.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -202,7 +205,7 @@ class Store:
         """
         self._database = database
         self._events: int | None = None  # the row count, loaded on the first write
-        self._has_about = False
+        self._has_about = False  # whether the table `about`, of `EventDetails`, exists
         try:
             self.found = self._prepare()
         except (ValueError, TypeError, sqlite3.Error) as error:
@@ -250,8 +253,9 @@ class Store:
         rows = self._database.execute(
             "SELECT system, datum, phase, down, config, members FROM held"
         )
-        for system, datum, phase, down, config, listed in rows:
-            members = (datum,) if listed is None else tuple(json.loads(listed))
+        for system, datum, phase, down, config, members_json in rows:
+            # NULL means that the data point is its own only member.
+            members = (datum,) if members_json is None else tuple(json.loads(members_json))
             held = Held(system, datum, Phase(phase), tuple(json.loads(down)), config, members)
             contents.held[system, datum] = held
         facts = dict(self._database.execute("SELECT name, value FROM facts"))
@@ -321,6 +325,7 @@ class Store:
         self._database.executemany("DELETE FROM held WHERE system = ? AND datum = ?", gone)
 
     def remember(self, name: str, value: int | str) -> None:
+        """Set a fact. The column is declared as INTEGER, but SQLite also stores text in it."""
         self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (name, value))
 
     def remember_trust(self, system: str, trust: QuarantineRecord) -> None:
@@ -343,11 +348,13 @@ class Store:
         self.remember(FAILED + code, json.dumps(failures))
 
     def note_down(self, time: float) -> None:
+        """Record when this node was voted down, and keep only the last `DOWNS_KEPT` times."""
         self._database.execute("INSERT INTO downs VALUES (?)", (time,))
         newest = "(SELECT max(rowid) FROM downs)"
         self._database.execute(f"DELETE FROM downs WHERE rowid <= {newest} - ?", (DOWNS_KEPT,))
 
     def note_event(self, event: Event) -> None:
+        """Append an event, whose ID is its rowid, and keep only the last `EVENTS_KEPT`."""
         if self._events is None:
             (self._events,) = self._database.execute("SELECT count(*) FROM events").fetchone()
         row = (event.id, event.time, event.kind, event.text)

@@ -3,6 +3,10 @@
 SQLite reads the WAL up to the first damaged frame and treats that as the end, as it would be after
 a power failure. Later frames are discarded silently. This module checks whether there were any. The
 formats are described at https://www.sqlite.org/walformat.html.
+
+A *frame* is one changed database page in the WAL, numbered from 1. A *checkpoint* copies frames to
+the database. A *reset* then reuses the WAL from its start, with two new *salts*, which mark the
+frames that belong to it. The *index* is the `-shm` file, in which SQLite notes how far it has come.
 """
 
 from __future__ import annotations
@@ -19,11 +23,30 @@ INDEX = 100  # bytes read from the WAL index
 VERSION = 3007000  # of the WAL index format
 BIG_ENDIAN = 1  # bit of the magic number that gives the byte order of checksums
 
+# Positions in the index, which begins with two copies of its header.
+_INDEX_HEADER = 48  # bytes
+_INITIALIZED_AT = 12
+_LAST_FRAME_AT = 16
+_INDEX_SALTS = slice(32, 40)
+_CHECKPOINTED_AT = 96
+# Positions in the headers of the WAL and of a frame; see `_Log`.
+_LOG_SALTS_AT = 16
+_LOG_SUMS_AT = 24
+_FRAME_SALTS_AT = 8
+_FRAME_SUMS_AT = 16
+_SUMS = struct.Struct(">2I")
+_SALTS = struct.Struct(">2I")
+
 Sums = tuple[int, int]
 
 
 class Index(NamedTuple):
-    """The WAL index header: last committed frame, number of checkpointed frames, and salts."""
+    """The header of the WAL index.
+
+    :ivar last: the number of the last committed frame.
+    :ivar stored: the number of frames that a checkpoint has copied to the database.
+    :ivar salts: those of the WAL that it describes.
+    """
 
     last: int
     stored: int
@@ -41,14 +64,17 @@ def index_of(database: Path) -> Index | None:
 
 
 def _parse_index(content: bytes) -> Index | None:
-    # The index begins with two copies of a 48-byte header, whose byte 12 says "initialized".
-    is_valid = len(content) == INDEX and content[:48] == content[48:96] and content[12]
-    if not is_valid:
+    """Parse the start of an index; return None if it is short, torn or in an unknown format."""
+    if len(content) != INDEX:
         return None
-    (version,) = struct.unpack_from("=I", content, 0)
-    (last,) = struct.unpack_from("=I", content, 16)
-    (stored,) = struct.unpack_from("=I", content, 96)
-    return Index(last, stored, salts=content[32:40]) if version == VERSION else None
+    header = content[:_INDEX_HEADER]
+    second_copy = content[_INDEX_HEADER : 2 * _INDEX_HEADER]
+    if header != second_copy or not header[_INITIALIZED_AT]:
+        return None
+    (version,) = struct.unpack_from("=I", header)
+    (last,) = struct.unpack_from("=I", header, _LAST_FRAME_AT)
+    (stored,) = struct.unpack_from("=I", content, _CHECKPOINTED_AT)
+    return Index(last, stored, header[_INDEX_SALTS]) if version == VERSION else None
 
 
 def dropped_frames(database: Path, before: Index | None, index: bytes | None = None) -> bool:
@@ -61,15 +87,24 @@ def dropped_frames(database: Path, before: Index | None, index: bytes | None = N
     try:
         with open(f"{database}-wal", "rb") as file:
             log = _Log(file.fileno())
-            # The former index shows committed frames that are neither recovered nor checkpointed.
-            if before is not None and not _restarted_since(log.written):
-                recovered = after.last if after is not None and after.salts == before.salts else 0
-                if before.last > max(recovered, before.stored):
-                    return True
+            if (
+                before is not None
+                and not _rebooted_since(log.written)
+                and _lost_commits(before, after)
+            ):
+                return True
             # Without a readable index, it is unknown where SQLite stopped.
-            return log.size > 0 and after is not None and log.has_rest(after.last)
+            return log.size > 0 and after is not None and log.has_rest(accepted=after.last)
     except FileNotFoundError:
         return False
+
+
+def _lost_commits(before: Index, after: Index | None) -> bool:
+    """Return whether `before` has committed frames that are neither recovered nor checkpointed."""
+    recovered = 0
+    if after is not None and after.salts == before.salts:  # it describes the same WAL
+        recovered = after.last
+    return before.last > max(recovered, before.stored)
 
 
 class _Log:
@@ -92,41 +127,43 @@ class _Log:
         if len(self._header) < HEADER:
             return True
         magic, _, page_size, resets = struct.unpack_from(">4I", self._header)
-        self._order = ">" if magic & BIG_ENDIAN else "<"
-        sums = struct.unpack_from(">2I", self._header, 24)
-        if self._add((0, 0), self._header[:24]) != sums:
+        byte_order = ">" if magic & BIG_ENDIAN else "<"
+        salt1, salt2 = _SALTS.unpack_from(self._header, _LOG_SALTS_AT)
+        sums = _SUMS.unpack_from(self._header, _LOG_SUMS_AT)
+        if _checksums((0, 0), self._header[:_LOG_SUMS_AT], byte_order) != sums:
             return True
         frame_size = FRAME + page_size
-        if accepted:
+        if accepted:  # each frame continues the checksums of the one before
             offset = HEADER + (accepted - 1) * frame_size
-            sums = struct.unpack(">2I", os.pread(self._fd, 8, offset + 16))
+            sums = _SUMS.unpack(os.pread(self._fd, _SUMS.size, offset + _FRAME_SUMS_AT))
         for offset in range(HEADER + accepted * frame_size, self.size, frame_size):
             if offset + frame_size > self.size:
                 return True
             frame = os.pread(self._fd, FRAME, offset)
-            # Whether each of the frame's salts equals the header's.
-            salts = [frame[n : n + 4] == self._header[n + 8 : n + 12] for n in (8, 12)]
-            if not any(salts) and resets:
-                continue  # predates a WAL reset, after which the file is overwritten from the start
-            if not all(salts):
+            frame_salt1, frame_salt2 = _SALTS.unpack_from(frame, _FRAME_SALTS_AT)
+            if resets and frame_salt1 != salt1 and frame_salt2 != salt2:
+                continue  # it is left from before a reset, which changes both salts
+            if frame_salt1 != salt1 or frame_salt2 != salt2:
                 return True
             # An intact frame here belongs to a transaction that was never committed.
-            sums = self._add(sums, frame[:8] + os.pread(self._fd, page_size, offset + FRAME))
-            if sums != struct.unpack_from(">2I", frame, 16):
+            page = os.pread(self._fd, page_size, offset + FRAME)
+            sums = _checksums(sums, frame[:_FRAME_SALTS_AT] + page, byte_order)
+            if sums != _SUMS.unpack_from(frame, _FRAME_SUMS_AT):
                 return True
         return False
 
-    def _add(self, sums: Sums, data: bytes) -> Sums:
-        """Continue SQLite's pair of checksums over `data`."""
-        sum0, sum1 = sums
-        words = struct.unpack(f"{self._order}{len(data) // 4}I", data)
-        for first, second in zip(words[::2], words[1::2], strict=True):
-            sum0 = (sum0 + first + sum1) & 0xFFFFFFFF
-            sum1 = (sum1 + second + sum0) & 0xFFFFFFFF
-        return sum0, sum1
+
+def _checksums(sums: Sums, data: bytes, byte_order: str) -> Sums:
+    """Continue SQLite's pair of 32-bit checksums over `data`."""
+    sum0, sum1 = sums
+    words = struct.unpack(f"{byte_order}{len(data) // 4}I", data)
+    for first, second in zip(words[::2], words[1::2], strict=True):
+        sum0 = (sum0 + first + sum1) & 0xFFFFFFFF
+        sum1 = (sum1 + second + sum0) & 0xFFFFFFFF
+    return sum0, sum1
 
 
-def _restarted_since(written: float) -> bool:
+def _rebooted_since(written: float) -> bool:
     """Return whether the host has rebooted since `written`, or its boot time is unknown.
 
     A power failure loses the last writes, but also the resources that they describe.

@@ -44,7 +44,7 @@ RETRY = 5.0  # seconds between write attempts after a failure
 REPORT = 60.0  # minimum seconds between reports of a persistent error
 OVERDUE = 0.5  # seconds for which a claim waits for a transaction
 HUNG = 3.0  # further seconds after which that transaction is an error
-MOST_CHANGES = 100  # a longer queue is replaced by a rewrite of the entire state
+MOST_CHANGES = 100  # during an error, a longer queue is replaced by a rewrite of the entire state
 FAILURES = (OSError, sqlite3.Error, JournalUnreadable)
 
 _log = Logger()
@@ -108,14 +108,16 @@ class Writer:
         self._stale_mark = StaleMark(disk, self._run)
         self._history = EventHistory()
         self._transaction: _Transaction | None = None
-        self._waiting: list[Deferred[None]] = []
+        self._waiting: list[Deferred[None]] = []  # from `progressed`
+        # For the next transaction. Events stay until they are written, because a rewrite after a
+        # failure restores only `contents`.
         self._changes: list[Change] = []
-        self._held: dict[Point, Held | None] = {}  # for the next transaction
-        self._pending_events: deque[Event] = deque(maxlen=EVENTS_KEPT)  # events not on disk yet
-        self._must_rewrite = False
+        self._held: dict[Point, Held | None] = {}  # None deletes a record
+        self._pending_events: deque[Event] = deque(maxlen=EVENTS_KEPT)
+        self._must_rewrite = False  # write all of `contents` instead of the changes
         self._opened = False
         self._batching = False
-        self._tried = float("-inf")  # when a write last failed
+        self._tried = float("-inf")  # when a write last failed; -inf allows a retry at once
         self._reported = float("-inf")  # when a persistent error was last reported
 
     def open(self) -> None:
@@ -145,13 +147,14 @@ class Writer:
                 "the last writes of the previous run are missing or damaged; every resource"
                 " is treated as possibly active on this node until its state is determined"
             )
+        # This write tests the disk. It must precede `clear_stale`, whose mark it replaces.
         store.apply([partial(Store.remember, name="complete", value=self.contents.complete)])
         self._disk.clear_stale()
 
     def close(self) -> None:
         """Flush pending writes and close the database, unless it is `writing`."""
         if not self.writing:
-            self._background = None
+            self._background = None  # the last write blocks
             self._tried = float("-inf")
             self.flush()
             self._database.close()
@@ -223,7 +226,7 @@ class Writer:
         self._held_changed(defer=False)
 
     def _held_changed(self, *, defer: bool) -> None:
-        if not self.contents.complete:
+        if not self.contents.complete:  # a run's first records include all possible leftovers
             self.contents.complete = True
             self._changes.append(partial(Store.remember, name="complete", value=1))
         if not (self._batching or defer):
@@ -246,6 +249,7 @@ class Writer:
         """
         if not self._opened or self.writing or not (probe or self._has_pending):
             return
+        # `abs`, because the wall clock may be set back.
         if self.error is not None and abs(self._now() - self._tried) < RETRY:
             return
         transaction = self._take_pending()
@@ -319,7 +323,8 @@ class Writer:
     def _succeeded(self, transaction: _Transaction) -> None:
         while self._pending_events and self._pending_events[0].id <= transaction.newest_event:
             self._pending_events.popleft()
-        if not (transaction.overdue and self._has_pending):
+        is_behind = transaction.overdue and self._has_pending  # hooks may have run unrecorded
+        if not is_behind:
             self._stale_mark.set(False)
         if self.error is not None:
             self.error = None
