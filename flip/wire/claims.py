@@ -35,19 +35,23 @@ LARGEST = 1 << 20  # maximum uncompressed bytes of a body that is sent compresse
 
 
 class Phase(enum.IntEnum):
-    """The phase of a claim (rule R2)."""
+    """The phase of a claim (rule R2 in docs/internals/design.md)."""
 
     TAKING = 1
     HELD = 2
     RELEASING = 3
-    UNSURE = 4
+    UNSURE = 4  # an earlier run may have left the resource active (R4)
 
 
-Claims = Mapping[str, Mapping[str, Phase]]
+Claims = Mapping[str, Mapping[str, Phase]]  # by system, then data point
 
 
 class _Entry(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """The encoded claims of one system."""
+    """The encoded claims of one system.
+
+    `bitmaps` refer to the data list with `digest`. The *leftovers*, which that list lacks, are in
+    `names`, or in `former_bitmaps` over the list with `former_digest`.
+    """
 
     digest: bytes
     bitmaps: dict[Phase, bytes]
@@ -59,6 +63,7 @@ class _Entry(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 _Body = dict[str, _Entry]
 
 _PHASES = tuple(Phase)
+_SPARSE = 16  # with fewer than one bit in this many set, searching for them beats a scan
 _IS_ONE = bytes(byte == ord("1") for byte in range(256))  # translates ASCII digits to 0 or 1
 # By phase: a table that translates the phase's value to ASCII 1, and any other byte to ASCII 0.
 _DIGITS = {
@@ -80,7 +85,8 @@ class DataList:
     @staticmethod
     def of(points: tuple[str, ...]) -> DataList:
         """Return the list of these data points."""
-        return replace(_index(points), points=points)  # comparing identical tuples is free
+        # The cached index may have an equal tuple. Keep the caller's, which compares by identity.
+        return replace(_index(points), points=points)
 
     def covers(self, phases: Mapping[str, Phase]) -> bool:
         """Return whether the list has every data point of these claims."""
@@ -92,6 +98,9 @@ class Phases(dict[str, Phase]):
 
     Only a few of thousands of claims change at a time. The bitmaps allow encoding, decoding and
     diffing them without visiting the unchanged ones.
+
+    The dict has every claim, and each is also in either `bits` or `named`. Only `amended` and the
+    decoder keep these consistent, so never modify the dict directly.
 
     :param points: the configured data points.
     :ivar bits: the bitmap of the data points in each phase; empty bitmaps are omitted.
@@ -128,10 +137,12 @@ class Phases(dict[str, Phase]):
             if phase is not None:
                 new[datum] = phase
             if index is not None:
+                byte = index // 8
+                mask = 1 << (index % 8)
                 if before is not None:
-                    toggled[before][index >> 3] ^= 1 << (index & 7)
+                    toggled[before][byte] ^= mask
                 if phase is not None:
-                    toggled[phase][index >> 3] ^= 1 << (index & 7)
+                    toggled[phase][byte] ^= mask
             elif phase is not None:
                 new.named[datum] = phase
             else:
@@ -153,12 +164,13 @@ def differing(
     if old is new:
         return []
     if isinstance(new, Phases) and not old:
-        old = Phases(new.points)
+        old = Phases(new.points)  # empty bitmaps, for the fast comparison
     if isinstance(old, Phases) and isinstance(new, Phases) and old.points is new.points:
         toggled = reduce(or_, (old.bits.get(phase, 0) ^ new.bits.get(phase, 0) for phase in phases))
         listed = _points_with_bits(new.points, toggled)
         named = sorted(datum for datum, _ in old.named.items() ^ new.named.items())
-        return list(dict.fromkeys(listed + named))
+        return list(dict.fromkeys(listed + named))  # `named` has a changed phase twice
+    # This is `old.get(datum) is not new.get(datum)` for each data point, without a loop in Python.
     claimed = {**old, **new}
     has_changed = map(is_not, map(old.get, claimed), map(new.get, claimed))
     return list(compress(claimed, has_changed))
@@ -186,7 +198,7 @@ def unlisted(claims: Claims, data: Mapping[str, Sequence[str]]) -> Claims:
     """Return the claims on data points that `data` does not list, by system."""
     leftovers = {}
     for system, phases in claims.items():
-        _, _, named = _split(phases, data.get(system, ()))
+        _digest, _bits, named = _split(phases, data.get(system, ()))
         if named:
             leftovers[system] = named
     return leftovers
@@ -202,17 +214,18 @@ def encode_claims(
     :param data: the configured data points of each system.
     :param former: by system, a list with all its `unlisted` claims, to be used instead of names.
     """
-    body: dict[str, tuple[object, ...]] = {}
+    body: dict[str, tuple[object, ...]] = {}  # the fields of `_Entry`, without unused former ones
     for system, phases in sorted(claims.items()):
         if phases:
             points = tuple(data.get(system, ()))
             digest, bits, named = _split(phases, points)
-            listed = digest, _as_bitmaps(bits)
+            bitmaps = _as_bitmaps(bits)
             if former and system in former:
-                former_bits = _bits_by_phase(named, former[system].points)
-                body[system] = (*listed, {}, former[system].digest, _as_bitmaps(former_bits))
+                no_names: dict[Phase, list[str]] = {}
+                former_bitmaps = _as_bitmaps(_bits_by_phase(named, former[system].points))
+                body[system] = (digest, bitmaps, no_names, former[system].digest, former_bitmaps)
             else:
-                body[system] = (*listed, _names_by_phase(named))
+                body[system] = (digest, bitmaps, _names_by_phase(named))
     return _encoder.encode(body) if body else b""
 
 
@@ -222,7 +235,10 @@ def deflated(body: bytes) -> bytes:
 
 
 def inflated(sent: bytes | None) -> bytes | None:
-    """Decompress a body if it was `deflated`, or return None; the caller verifies its hash."""
+    """Return a received body, decompressed if it was `deflated`; None if it is absent or invalid.
+
+    Decompression stops at `LARGEST` bytes, so the caller must verify its hash.
+    """
     if sent is None or not sent.startswith(DEFLATED):
         return sent
     try:
@@ -332,6 +348,7 @@ def _is_same(first: Sequence[str], second: Sequence[str]) -> bool:
 
 
 def _bits_by_phase(phases: Mapping[str, Phase], points: Sequence[str]) -> dict[Phase, int]:
+    """Return the bitmap of each phase over `points`, which must have every claimed data point."""
     if isinstance(phases, Phases) and _is_listed(phases, points):
         return phases.bits
     # One byte per data point, last first: its phase, or 0. Each phase reads it as a binary number.
@@ -366,14 +383,14 @@ def _build_phases(
     :raises MalformedPacket: a bit has no data point, or a data point has two phases.
     """
     claims = Phases(points)
-    numbers = {phase: int.from_bytes(bitmap, "little") for phase, bitmap in bitmaps.items()}
-    claims.bits = {phase: bits for phase, bits in numbers.items() if bits}
+    bits_by_phase = {phase: int.from_bytes(bitmap, "little") for phase, bitmap in bitmaps.items()}
+    claims.bits = {phase: bits for phase, bits in bits_by_phase.items() if bits}
     claims.named = {datum: phase for phase, listed in names.items() for datum in listed}
     claimed = reduce(or_, claims.bits.values(), 0)
     _check_range(system, claimed, points)
     copied_bits = {}
     if isinstance(before, Phases) and before.points is points and not before.named:
-        claims.update(before)
+        claims.update(before)  # then remove the claims that have ended, and add the new phases
         copied_bits = before.bits
         ended = reduce(or_, copied_bits.values(), 0) & ~claimed
         for datum in _points_with_bits(points, ended):
@@ -382,8 +399,9 @@ def _build_phases(
         entered = bits & ~copied_bits.get(phase, 0)
         claims.update(dict.fromkeys(_points_with_bits(points, entered), phase))
     claims.update(claims.named)
-    encoded_count = sum(map(int.bit_count, numbers.values())) + sum(map(len, names.values()))
-    if len(claims) != encoded_count:
+    bit_count = sum(map(int.bit_count, bits_by_phase.values()))
+    name_count = sum(map(len, names.values()))
+    if len(claims) != bit_count + name_count:
         raise MalformedPacket("(claims: a data point is claimed twice)")
     return claims
 
@@ -394,6 +412,6 @@ def _points_with_bits(points: Sequence[str], bits: int) -> list[str]:
         return []
     first = (bits & -bits).bit_length() - 1  # the position of the lowest set bit
     digits = f"{bits >> first:b}".encode()[::-1]  # least significant first
-    if bits.bit_count() < len(digits) // 16:  # sparse, as for one of many members
+    if bits.bit_count() < len(digits) // _SPARSE:  # as for one of many members
         return [points[first + match.start()] for match in re.finditer(b"1", digits)]
     return list(compress(points[first : first + len(digits)], digits.translate(_IS_ONE)))

@@ -6,7 +6,12 @@ each, and a msgpack map of *penalties*, which rank members of the same state. Th
 missing.
 
 A *host setting* is a setting or a missing route that keeps a host's VIPs from answering. Such a
-member advertises DRAINED, and encodes the state that it would otherwise have in its penalty.
+member advertises DRAINED, and encodes the state that it would otherwise have in its penalty:
+
+    penalty = SETTING_PENALTY x (1 + that state) + the penalties of its failing checks
+
+A *role check* says whether a node's service is the primary (R11 in docs/internals/design.md). A
+node that passes it beside the owner is a *second primary*, and is *barred* if that lasts too long.
 """
 
 from __future__ import annotations
@@ -70,7 +75,8 @@ class ExclusionCause(enum.IntEnum):
         member.message = message
         return member
 
-    UNTOLD = 0, _State.UNFIT, "unfit", "unhealthy"
+    # Each member is: value, state, reason, message.
+    UNTOLD = 0, _State.UNFIT, "unfit", "unhealthy"  # no cause is given, or an unknown one
     CHECK = 1, _State.UNFIT, "check", "the health check is failing"
     LINK = 2, _State.UNFIT, "link", "a network link is down"
     KERNEL = 3, _State.UNFIT, "unfit", "cannot manage addresses"
@@ -108,7 +114,7 @@ class ExclusionCause(enum.IntEnum):
     NO_ANSWER = 20, _State.UNKNOWN, "role", "the role check gets no answer"
 
     def describe(self, parts: Sequence[str]) -> str:
-        """Return the `message` for a system with these `System.started_parts`."""
+        """Return the `message`, naming what the system starts (`System.started_parts`)."""
         if self is ExclusionCause.ALIVE_FAILED and parts:
             return f"{' or '.join(parts)} repeatedly failed to start"
         if self is ExclusionCause.VANISHING and parts:
@@ -120,8 +126,9 @@ class ExclusionCause(enum.IntEnum):
         """The state that placement uses.
 
         A host setting seldom affects all VIPs and clients, and is often the same on all nodes. Such
-        a node must still take over from one that has failed, and must not count for `all_unfit`.
-        Nodes of every version treat a drained node so; `SETTING_PENALTY` puts it behind those.
+        a node must still take over from one that has failed, and must not count as unhealthy for
+        the setting `all_unfit`. Every version treats a drained node in that way, so it advertises
+        DRAINED. Its penalty ranks it behind the nodes that really are drained.
         """
         return _State.DRAINED if self is ExclusionCause.SETTING else self.state
 
@@ -134,7 +141,8 @@ class ExclusionCause(enum.IntEnum):
         `ROLE_CAUSES` rank as DRAINED, so that they do not hide that a node could not take over.
         """
         rank = _State.DRAINED if self in ROLE_CAUSES else self.state
-        return rank, self is not ExclusionCause.UNDETECTED, self.value
+        is_above_lowest = self is not ExclusionCause.UNDETECTED
+        return rank, is_above_lowest, self.value
 
 
 ROLE_CAUSES = frozenset({ExclusionCause.STANDBY, ExclusionCause.BARRED})
@@ -160,8 +168,8 @@ def exclusion_cause(record: Record, system: str) -> ExclusionCause:
     """Return why a member is not eligible, or UNTOLD if it gives no cause known to this version."""
     if system not in record.ineligible:
         return ExclusionCause.UNTOLD
-    place = len(record.ineligible) + record.ineligible.index(system)
-    value = record.standings[place] if place < len(record.standings) else 0
+    place = len(record.ineligible) + record.ineligible.index(system)  # the causes follow the states
+    value = record.standings[place] if place < len(record.standings) else ExclusionCause.UNTOLD
     return _CAUSES.get(value, ExclusionCause.UNTOLD)
 
 
@@ -183,7 +191,11 @@ def displayed_state(record: Record | None, system: str) -> EligibilityState:
 
 
 def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
-    """Return the name under which operators are shown a state that has this cause."""
+    """Return the name under which operators are shown a state that has this cause.
+
+    Operators never see "excluded". They see "standby" or "barred" for a role, the cause's own state
+    if that is a milder one, and otherwise "unfit".
+    """
     if state is not EligibilityState.EXCLUDED:
         return state.name.lower()
     if cause in ROLE_CAUSES:
@@ -194,22 +206,26 @@ def state_name(state: EligibilityState, cause: ExclusionCause) -> str:
 
 
 def displayed_standing(record: Record | None, system: str) -> str:
-    """Return the `state_name` of a member; "second" for a second primary without a bar."""
+    """Return the name under which operators are shown a member's state, `refined` by its role."""
     cause = ExclusionCause.UNTOLD if record is None else exclusion_cause(record, system)
     return refined(state_name(displayed_state(record, system), cause), record, system)
 
 
 def refined(name: str, record: Record | None, system: str) -> str:
-    """Return a `state_name`, but "second" for a second primary that is not barred yet."""
+    """Return a `state_name`, but "second" for a second primary that is not barred yet.
+
+    Such a node already advertises the cause BARRED, so only its role tells the two apart.
+    """
     role = role_report(record, system).role
-    overlaps = name == "barred" and role in (ServiceRole.PRIMARY, ServiceRole.STALE)
-    return "second" if overlaps else name
+    is_second_primary = name == "barred" and role in (ServiceRole.PRIMARY, ServiceRole.STALE)
+    return "second" if is_second_primary else name
 
 
 def setting_penalty(state: EligibilityState) -> int:
     """Return the penalty of a node with a host setting, which would otherwise be in this state.
 
     All such nodes that can serve advertise one state, so this keeps their order among themselves.
+    The factor is at least 1, so that even a FIT one ranks behind a node that is only drained.
     """
     return SETTING_PENALTY * (1 + min(state, EligibilityState.DRAINED))
 
@@ -264,6 +280,7 @@ def encode_eligibility(
     state_bytes = bytes(states)
     cause_bytes = bytes(causes)
     if not penalties:
+        # Causes that are all UNTOLD (0) are omitted.
         return state_bytes + (cause_bytes if any(cause_bytes) else b"")
     by_system = msgspec.msgpack.encode(dict(sorted(penalties.items())))
     return state_bytes + cause_bytes.ljust(len(state_bytes), b"\0") + by_system

@@ -16,8 +16,10 @@ APPROVED = b"\x01"
 
 
 class FileReport(NamedTuple):
-    """The fingerprints of `ConsensusResponse.running` and `pending`, in hexadecimal.
+    """The fingerprints of a node's cluster-wide settings, in hexadecimal.
 
+    :ivar running: that of the settings that it runs.
+    :ivar pending: that of its file with uncommitted edits; empty if it has none.
     :ivar approved: whether the node has found that its host can serve under the pending file.
     """
 
@@ -38,4 +40,5 @@ def file_report(record: Record | None) -> FileReport | None:
         return None
     running = record.files[:SIZE].hex()
     pending = record.files[SIZE : 2 * SIZE].hex()
-    return FileReport(running, pending, record.files.startswith(APPROVED, 2 * SIZE))
+    approved = record.files[2 * SIZE :].startswith(APPROVED)
+    return FileReport(running, pending, approved)

@@ -20,6 +20,7 @@ from flip.wire.messages import Record
 Point = tuple[str, str]  # system, datum
 
 NAMED = 4  # data points that a record names per kind of defect, so that it fits into a datagram
+# The bits of the byte of flags.
 _NO_WITNESS = 1
 _NO_GRANTS = 2
 _FAILED_PROGRAM = 4
@@ -30,6 +31,8 @@ _ENTRY = 4  # bytes
 
 class Defects(NamedTuple):
     """The data points whose state on a member differs from what its claims show.
+
+    The order of the fields is part of the wire format.
 
     :ivar missing: held, but the resource is gone.
     :ivar failing: the last hook has failed.
@@ -105,11 +108,11 @@ def reported(
     """
     if record is None or len(record.impairments) < _HEADER:
         return Impairments()
-    flags, count = record.impairments[:_HEADER]
+    flags, entry_count = record.impairments[:_HEADER]
     rest = record.impairments[_HEADER:]
-    entries = {rest[start : start + _ENTRY] for start in range(0, count * _ENTRY, _ENTRY)}
+    entries = {rest[start : start + _ENTRY] for start in range(0, entry_count * _ENTRY, _ENTRY)}
     defects = _defects(entries, points)
-    bits = int.from_bytes(rest[count * _ENTRY :], "little")
+    bits = int.from_bytes(rest[entry_count * _ENTRY :], "little")
     return Impairments(
         no_witness=bool(flags & _NO_WITNESS),
         no_grants=bool(flags & _NO_GRANTS),
@@ -124,7 +127,7 @@ def _defects(entries: set[bytes], points: Iterable[Point]) -> Defects:
     """Return the defects that the entries of a record name, among the configured `points`."""
     if not entries:
         return Defects()
-    tags = {entry[1:] for entry in entries}
+    tags = {entry[1:] for entry in entries}  # without the kind of defect
     named = [point for point in points if _tag(point) in tags]
     by_kind = (
         frozenset(point for point in named if bytes([kind]) + _tag(point) in entries)

@@ -21,7 +21,9 @@ from flip.wire.forecast import Forecast
 
 INCARNATIONS = 2**62  # millisecond timestamps need 41 bits, so valid values stay far below
 Incarnation = Annotated[int, msgspec.Meta(ge=0, lt=INCARNATIONS)]
-# These limits bound the memory that a faulty peer can consume.
+# These limits bound the memory that a faulty peer can consume. The types serve for any field with
+# the same limit: `Incarnation` for counters and offsets, `Digest` for short byte strings such as
+# addresses, and `Standings` for longer ones.
 Name = Annotated[str, msgspec.Meta(max_length=255)]
 Digest = Annotated[bytes, msgspec.Meta(max_length=64)]
 Standings = Annotated[bytes, msgspec.Meta(max_length=4096)]

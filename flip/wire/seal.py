@@ -5,6 +5,8 @@ header is authenticated but not encrypted, and includes a counter:
 
     version 1 | channel 1 | length of sender 1 | sender | boot 8 | counter 8
 
+The numbers are sizes in bytes. A *run* is one process of a node, and *boot* is its random ID.
+
 The version byte determines the format of the rest. A node accepts versions `OLDEST_VERSION` to
 `PROTOCOL_VERSION`, and its record advertises the newest.
 
@@ -52,6 +54,8 @@ Ciphers = Callable[[bytes, str, int], "Cipher"]  # takes a key, a sender and its
 
 _BOOT_AND_COUNTER = struct.Struct(">QQ")
 _FIXED_HEADER = 3  # bytes before the sender: version, channel and the sender's length
+_COUNTER_SIZE = 8  # bytes at the end of the header
+_GCM_VERSION = 1  # the protocol version that uses AES-GCM
 _NONCE_PREFIX = bytes(4)  # a nonce has 12 bytes, a counter 8
 
 WIDTH = 4096  # counters below the highest that are still accepted out of order
@@ -95,7 +99,7 @@ def stretch(key: str) -> bytes:
 
 @dataclass(slots=True)
 class _Run:
-    """The ciphers and replay windows for one run of a sender."""
+    """For one run of a sender: a cipher per accepted key, and a replay window per channel."""
 
     ciphers: list[Cipher]
     windows: list[ReplayWindow | None] = field(default_factory=lambda: [None] * len(Transport))
@@ -120,12 +124,12 @@ class Cipher:
     def __init__(self, key: bytes, sender: str, boot: int) -> None:
         run = b"\0" + boot.to_bytes(8, "big") + sender.encode()
         self._gcm = AESGCM(_subkey(key, b"flip packet" + run, KEY_SIZE))
-        self._siv = AESSIV(_subkey(key, b"flip packet 2" + run, 2 * KEY_SIZE))
+        self._siv = AESSIV(_subkey(key, b"flip packet 2" + run, 2 * KEY_SIZE))  # SIV has two keys
 
     def encrypt(self, header: bytes, payload: bytes) -> bytes:
         """Encrypt a payload with the algorithm of the version in `header`."""
-        if header[0] == 1:
-            return self._gcm.encrypt(_NONCE_PREFIX + header[-8:], payload, header)
+        if header[0] == _GCM_VERSION:
+            return self._gcm.encrypt(_NONCE_PREFIX + header[-_COUNTER_SIZE:], payload, header)
         return self._siv.encrypt(payload, [header])
 
     def decrypt(self, header: bytes, sealed: bytes) -> bytes:
@@ -133,8 +137,8 @@ class Cipher:
 
         :raises InvalidTag: the packet was modified, or sealed with a different subkey.
         """
-        if header[0] == 1:
-            return self._gcm.decrypt(_NONCE_PREFIX + header[-8:], sealed, header)
+        if header[0] == _GCM_VERSION:
+            return self._gcm.decrypt(_NONCE_PREFIX + header[-_COUNTER_SIZE:], sealed, header)
         return self._siv.decrypt(sealed, [header])
 
 
@@ -150,6 +154,7 @@ class Seal:
     :param members: the senders whose packets are accepted.
     :param ciphers: creates a `Cipher`; many nodes in one process may share them.
     :param wall: the wall clock in seconds, for `renumber`.
+    :ivar overhead: the bytes that sealing adds to a payload.
     :ivar revoked: former keys. Over TCP, a packet sealed with one is recognized but rejected.
     """
 
@@ -213,7 +218,7 @@ class Seal:
         """Accept packets from `members`, and over TCP from `guests` as well."""
         by_udp, _ = _senders(tuple(members))
         _, by_tcp = _senders((*members, *guests))
-        self._senders = by_udp, by_tcp
+        self._senders = by_udp, by_tcp  # indexed by `Transport`
 
     def seal(self, payload: bytes, channel: Transport, peer: str = "", key: bytes = b"") -> bytes:
         """Build a packet in the version that `set_version` set for `peer`, by default the oldest.
@@ -225,7 +230,7 @@ class Seal:
         start = self._headers[self.version_for(peer), channel]
         header = start + _BOOT_AND_COUNTER.pack(self._boot, self._counter)
         cipher = self._own_ciphers.get(key, self._cipher)
-        if key and key in self.revoked:
+        if key and key in self.revoked:  # a reply to a `RevokedKeyPacket`
             cipher = self._ciphers(key, self._sender, self._boot)
         return header + cipher.encrypt(header, payload)
 
@@ -267,7 +272,7 @@ class Seal:
             revoked_ciphers = [self._ciphers(key, sender, boot) for key in self.revoked]
             payload, key_index = _decrypt(revoked_ciphers, header, packet[header_end:], sender)
             raise RevokedKeyPacket(sender, self.revoked[key_index], payload) from None
-        if run is None:
+        if run is None:  # only an authentic packet may create state
             run = _Run(ciphers)
             self._runs.setdefault(sender, {})[boot] = run
             self._evict_runs(sender)

@@ -19,7 +19,7 @@ LARGEST_SUMMARY = 1 << 20  # bytes, compressed
 LARGEST_INFLATED = 16 << 20  # bytes; more than a configuration can have
 BLOCKED = b""  # in place of a hash: the data point must not be acquired yet
 COMPLETE = bytes(4)  # the fingerprint of a node for which every data point is unchanged
-ENTRY_SIZE = 8  # bytes per system in `Record.comparisons`
+ENTRY_SIZE = 8  # bytes per system in `Record.comparisons`: its name's CRC and a fingerprint
 
 
 class SystemSummary(msgspec.Struct, array_like=True, frozen=True):
@@ -54,7 +54,7 @@ _decoder = msgspec.msgpack.Decoder(ConfigSummary)
 
 def encode_summary(summary: ConfigSummary) -> bytes:
     """Encode and compress a summary."""
-    return zlib.compress(encode(summary), 1)
+    return zlib.compress(encode(summary), zlib.Z_BEST_SPEED)
 
 
 def decode_summary(content: bytes) -> ConfigSummary:
