@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from functools import partial
 from typing import Any
 
@@ -30,11 +30,13 @@ from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 
 PACE = 0.25  # seconds between actions
+_AFTER_RECOVERY = 2.0  # seconds before a repeated change can count as lost again
+_BETWEEN_RESTARTS = 1.0  # seconds
+_AFTER_RESTARTS = 3.0  # seconds for the restarted nodes to commit the file
 
 File = Mapping[str, Any]
-
-
 Task = Iterator[None]  # yields whenever it waits
+_Answer = Generator[None, None, Any]  # a task that returns the result of a command
 
 
 class Administrator:
@@ -52,15 +54,17 @@ class Administrator:
         self._world = world
         self._install = install
         self._rng = random.Random(f"{world.seed} administrator")
+        self._tasks: deque[Task] = deque()
+        self._ticking = False  # from the first task on
+        # The goal: the latest file, and the fingerprint of its cluster-wide settings.
         self._file = file
         self._fingerprint = fingerprint(shared(file))
-        self._tasks: deque[Task] = deque()
+        # Facts about the last change, which `_change` resets as it begins.
         self._refusals: set[str] = set()  # why nodes rejected the current change
-        self._unseen: set[str] = set()  # the nodes that had not accepted the previous file
+        self._lagging: set[str] = set()  # the nodes that had not accepted the previous file
         # Each machine's node when the last change began.
         self._nodes_at_change: dict[str, object] = {}
         self._force = False  # whether the last change is forced
-        self._ticking = False
 
     @property
     def done(self) -> bool:
@@ -97,14 +101,15 @@ class Administrator:
                 self._tasks.popleft()
 
     def _change(self, method: Method, file: File) -> Task:
+        """Make a file the goal, bring it into the cluster by `method`, and deploy it everywhere."""
         self._refusals.clear()
-        self._unseen = {
+        self._lagging = {
             machine.id for machine in self._members() if not self._has_accepted(machine)
         }
         self._nodes_at_change = {machine.id: machine.node for machine in self._members()}
         self._force = method is Method.FORCE
         if method in (Method.APPLY, Method.FORCE):
-            yield from self._apply(file)
+            yield from self._apply(file)  # while the goal is still the old file, for `_align`
         self._file = file
         self._fingerprint = fingerprint(shared(file))
         if method is Method.RELOAD:
@@ -114,7 +119,7 @@ class Administrator:
         self._deploy()
 
     def _move(self, request: File) -> Task:
-        """Try a move once, and adopt the file that the cluster then has, whatever the outcome."""
+        """Try a move once; unless it is impossible, adopt the file that the cluster then has."""
         self._refusals.clear()
         while not (running := self._usable_members()):
             yield
@@ -124,7 +129,7 @@ class Administrator:
             return
         while (file := (yield from self._ask(_confirmed_file))) is None:
             pass  # too few nodes responded, so ask again
-        if isinstance(file, dict):
+        if isinstance(file, dict):  # otherwise it is the command's error
             self._file = {**file, **local(self._file)}
             self._fingerprint = fingerprint(file)
 
@@ -134,14 +139,15 @@ class Administrator:
             yield from self._apply(self._file)
         else:
             yield from self._reload_all()
-        yield from self._pause(2.0)
+        yield from self._sleep(_AFTER_RECOVERY)
 
     def _apply(self, file: File) -> Task:
         """Retry `flip apply` on random nodes until the file is committed."""
         request = {"file": dict(file), "force": self._force}
-        while not _is_committed(
-            (yield from self._ask(lambda node: node.config_commands.apply(request)))
-        ):
+        while True:
+            result = yield from self._ask(lambda node: node.config_commands.apply(request))
+            if _is_committed(result):
+                return
             if not self._any_committed():
                 yield from self._align()
 
@@ -152,11 +158,11 @@ class Administrator:
                 yield from self._command(machine, lambda node: node.file_watch.reload())
 
     def _drop_key(self) -> Task:
+        """Retry `flip key --drop` until it is committed; give up if there is no revision yet."""
         request = {"force": False}
-        while not _is_committed(
-            (yield from self._ask(lambda node: node.config_commands.drop_key(request)))
-        ):
-            if not self._any_committed():
+        while True:
+            result = yield from self._ask(lambda node: node.config_commands.drop_key(request))
+            if _is_committed(result) or not self._any_committed():
                 return
 
     def _reload_all(self) -> Task:
@@ -167,31 +173,32 @@ class Administrator:
             machine = waiting.pop(0)
             machine.file = self._file
             result = yield from self._command(machine, lambda node: node.file_watch.reload())
-            # A node whose base predates the previous file misses edits that revert that file.
-            node = _node(machine)
-            consensus = None if node is None else node.parts.consensus
-            behind = consensus is not None and consensus.file_note
-            if isinstance(result, EditConflict) or (machine.id in self._unseen and behind):
+            # A reload proposes the differences from the file that the node accepted last. A node
+            # that skipped the previous file therefore misses edits that revert that file.
+            missed_edits = machine.id in self._lagging and _file_is_behind(machine)
+            if isinstance(result, EditConflict) or missed_edits:
                 yield from self._apply(self._file)
                 return
-            if not isinstance(result, list):
+            reloaded = isinstance(result, list)  # and not an error or None
+            if not reloaded:
                 waiting.append(machine)
 
     def _restart_all(self) -> Task:
+        """Restart the members one by one with the file; reload them if that is not enough."""
         for machine in self._members():
             before = machine.node
             machine.file = self._file
             while machine.node is not None and machine.node is before:
                 self._stop(machine, restart=True)
                 yield
-            yield from self._pause(1.0)
+            yield from self._sleep(_BETWEEN_RESTARTS)
         # A node that lost its state cannot distinguish edits from outdated settings, and reports
         # this instead of applying them.
-        yield from self._pause(3.0)
+        yield from self._sleep(_AFTER_RESTARTS)
         if not all(map(self._is_current, self._members())):
             yield from self._reload_all()
 
-    def _ask(self, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
+    def _ask(self, command: Callable[[SimulatedNode], Deferred[Any]]) -> _Answer:
         """Run a command on a random node; the generator returns its result or error.
 
         A host with broken TCP is the last choice, because its command would only time out.
@@ -201,8 +208,13 @@ class Administrator:
         connected = [machine for machine in members if machine.address not in broken]
         return (yield from self._command(self._rng.choice(connected or members), command))
 
-    def _command(self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]) -> Any:
-        """Run a command on a node; the generator returns its result, its error or None."""
+    def _command(
+        self, machine: Machine, command: Callable[[SimulatedNode], Deferred[Any]]
+    ) -> _Answer:
+        """Run a command on a node; the generator returns its result or its error.
+
+        It returns None if the node is not running, is leaving, or exits before it answers.
+        """
         node = _node(machine)
         reactor = machine.reactor
         results: list[Any] = []
@@ -213,7 +225,7 @@ class Administrator:
             # Do not time out: an abandoned command could undo a later one.
             while not results and machine.node is node:
                 yield
-        yield
+        yield  # always, so that a loop of retries lets time pass
         return results[0] if results else None
 
     def _refused(self, failure: Failure, machine: Machine) -> object:
@@ -228,7 +240,7 @@ class Administrator:
         self._refusals.add(reason)
         return failure.value
 
-    def _pause(self, seconds: float) -> Task:
+    def _sleep(self, seconds: float) -> Task:
         end = self._world.now + seconds
         while self._world.now < end:
             yield
@@ -246,7 +258,11 @@ class Administrator:
                     machine.start()
 
     def _stop_or_restart_nodes(self) -> None:
-        """Stop the nodes that were removed, and restart those whose key was revoked."""
+        """Stop the nodes that were removed, and restart those whose key was revoked.
+
+        A removed machine without a node is retired only once it serves nothing and is not listed.
+        A revoked node is restarted only if it has no revision, so that it reads the file's key.
+        """
         for machine in self._world.machines.values():
             node = _node(machine)
             alarm = _consensus_alarm(node)
@@ -254,7 +270,7 @@ class Administrator:
                 if alarm is AlarmCode.NODE_REMOVED:
                     machine.retired = True
                     self._stop(machine, restart=False)
-                elif node is None and not machine.served and not self._is_member(machine.id):
+                elif node is None and not machine.served and not self._may_be_listed(machine.id):
                     machine.retired = True
             elif alarm is AlarmCode.KEY_REVOKED and node and not node.committed:
                 self._stop(machine, restart=True)
@@ -264,6 +280,7 @@ class Administrator:
             machine.reactor.deliver(partial(_leave, machine, restart))
 
     def _members(self) -> list[Machine]:
+        """Return the machines that the latest file lists."""
         return [self._world.machines[id] for id in self._file["servers"]]
 
     def _usable_members(self) -> list[Machine]:
@@ -276,11 +293,12 @@ class Administrator:
         return any(node.committed for node in self._nodes())
 
     def _has_accepted(self, machine: Machine) -> bool:
+        """Return whether the latest file is the one that a machine's node has accepted last."""
         node = _node(machine)
         consensus = None if node is None else node.parts.consensus
         return consensus is not None and consensus.base == shared(self._file)
 
-    def _is_member(self, id: str) -> bool:
+    def _may_be_listed(self, id: str) -> bool:
         """Return whether a running node still lists a server, or no node runs at all."""
         return any(id in node.config.servers for node in self._nodes()) or not self._nodes()
 
@@ -294,7 +312,8 @@ class Administrator:
         revision = node.committed
         if revision is None:
             return not self._any_committed()
-        # A change of members, fencing or keys takes several revisions.
+        # A change of members, fencing or keys takes several revisions. A new key has taken effect
+        # once it is `sealing`; `wanted` has the servers that the revision's file lists.
         in_transition = (
             revision.leaving or revision.newcomers or revision.fences or not revision.sealing
         )
@@ -311,14 +330,7 @@ class Administrator:
             return False  # the latest revision has the change
         if all(node.fingerprint == self._fingerprint for node in nodes):
             return False
-        # Restarting every node commits a deployed file that none has accepted yet, and its edits
-        # win over a concurrent change.
-        machines = self._world.machines
-        restarted = {
-            id for id, run in self._nodes_at_change.items() if machines[id].node is not run
-        }
-        members = self._nodes_at_change.keys()
-        if members and members == restarted & self._unseen:
+        if self._all_restarted_while_lagging():
             return True
         lost = sum(machine.disks_lost for machine in self._world.machines.values())
         half_lost_disks = 2 * lost >= len(self._file["servers"])
@@ -326,9 +338,29 @@ class Administrator:
         is_ordinary_revision = 0 < newest.config.revision < ERA
         return half_lost_disks or not is_ordinary_revision
 
+    def _all_restarted_while_lagging(self) -> bool:
+        """Return whether every member lagged when the last change began, and has exited since.
+
+        Restarting every node commits a deployed file that none has accepted yet, and its edits win
+        over a concurrent change.
+        """
+        machines = self._world.machines
+        restarted = {
+            id for id, node in self._nodes_at_change.items() if machines[id].node is not node
+        }
+        members = self._nodes_at_change.keys()
+        return bool(members) and members == restarted & self._lagging
+
 
 def _node(machine: Machine) -> SimulatedNode | None:
     return machine.node if isinstance(machine.node, SimulatedNode) else None
+
+
+def _file_is_behind(machine: Machine) -> bool:
+    """Return whether a machine's node reports that its file is behind the committed revision."""
+    node = _node(machine)
+    consensus = None if node is None else node.parts.consensus
+    return consensus is not None and bool(consensus.file_note)
 
 
 def _consensus_alarm(node: SimulatedNode | None) -> AlarmCode | None:
@@ -357,6 +389,7 @@ def _confirmed_file(node: SimulatedNode) -> Deferred[File | None]:
 
 
 def _is_committed(result: object) -> bool:
+    """Return whether a command's result says that its change was, or has now been, committed."""
     return isinstance(result, dict) and result["outcome"] in (IN_FORCE, Outcome.DECIDED.value)
 
 

@@ -6,6 +6,9 @@ read is a fact of the simulated world: what machines serve, the hooks that ran, 
 A `Point` is a pair of a system's name and a data point's ID. A claim is a node's announcement that
 it acquires, holds or releases a data point; a holding is its local state for that data point. R1
 and R7 are ownership rules in docs/internals/design.md.
+
+Each method only reads a part of the node, and translates it into one question. Unless a method
+handles their absence, the node must know the system and the member that it is asked about.
 """
 
 from __future__ import annotations
@@ -95,7 +98,7 @@ class Beliefs:
     def reaches(self, peer: str) -> bool:
         """Return whether a peer is present, and has not missed the node's last probe."""
         membership = self._parts.membership
-        missed = membership.quorum_tracker.reachable.get(peer) is False
+        missed = membership.quorum_tracker.reachable.get(peer) is False  # None: no result yet
         return membership.roster.present(peer) and not missed
 
     def knows_claim(self, member: str, point: Point) -> bool:
@@ -137,7 +140,9 @@ class Beliefs:
     def must_not_serve(self, system: str) -> bool:
         """Return whether the node releases a whole system, even without a next owner."""
         reconciler = self._parts.reconciler.systems.get(system)
-        if reconciler is None or reconciler.ending or reconciler.placement.candidates.releases:
+        if reconciler is None or reconciler.ending:  # the system was removed from this node
+            return True
+        if reconciler.placement.candidates.releases:
             return True
         return self._parts.reconciler.eligibility.state(system) is EligibilityState.EXCLUDED
 
@@ -167,7 +172,10 @@ class Beliefs:
     def is_excluded_by_role(self, system: str) -> bool:
         """Return whether the node must not serve because of its role, or that of a peer."""
         exclusions = self._parts.reconciler.eligibility.exclusions
-        return any(name == system and cause in ROLE_CAUSES for name, cause, _ in exclusions)
+        return any(
+            exclusion.system == system and exclusion.cause in ROLE_CAUSES
+            for exclusion in exclusions
+        )
 
     def term(self, system: str) -> Term:
         """Return the latest term that the node knows; its published report may lag."""
@@ -179,15 +187,17 @@ class Beliefs:
 
     def next_owner(self, point: Point) -> str | None:
         """Return the node that the placement selects for a data point."""
-        return self._parts.reconciler.systems[point[0]].placement.next_owner(point[1])
+        system, datum = point
+        return self._parts.reconciler.systems[system].placement.next_owner(datum)
 
     def wants(self, point: Point) -> bool:
         """Return whether the node's placement selects it as the owner or as the stand-in."""
-        placement = self._parts.reconciler.systems[point[0]].placement
-        return point[1] in placement.wanted or point[1] in placement.provisional
+        system, datum = point
+        placement = self._parts.reconciler.systems[system].placement
+        return datum in placement.wanted or datum in placement.provisional
 
     def rival_claims(self, point: Point) -> Mapping[str, Phase | None]:
-        """Return the claims of the peers that are neither down nor left."""
+        """Return the claims of the peers that are neither down nor left; None if unknown."""
         return self._parts.reconciler.cluster_view.claims(*point)
 
     def awaited_holders(self, point: Point) -> Iterable[str]:
@@ -201,13 +211,16 @@ class Beliefs:
 
     def holding(self, point: Point) -> Holding | None:
         """Return the node's local state of a data point, if it has any."""
-        system = self._parts.reconciler.systems.get(point[0])
-        return None if system is None else system.holdings.get(point[1])
+        system, datum = point
+        reconciler = self._parts.reconciler.systems.get(system)
+        return None if reconciler is None else reconciler.holdings.get(datum)
 
-    # Its own resources. The next three methods require a data point whose hook is starting.
+    # Its own resources. `is_held`, `is_retry` and `is_adopted` require a holding, which a data
+    # point has while its hook starts.
 
     def _holding(self, point: Point) -> Holding:
-        return self._parts.reconciler.systems[point[0]].holdings[point[1]]
+        system, datum = point
+        return self._parts.reconciler.systems[system].holdings[datum]
 
     def is_held(self, point: Point) -> bool:
         """Return whether the node has finished acquiring a data point."""
@@ -228,23 +241,25 @@ class Beliefs:
 
     def is_handing_over(self, point: Point) -> bool:
         """Return whether this is the first attempt to release in a system that stays."""
-        reconciler = self._parts.reconciler.systems.get(point[0])
-        if reconciler is None or reconciler.ending or point[1] not in reconciler.holdings:
+        system, datum = point
+        reconciler = self._parts.reconciler.systems.get(system)
+        if reconciler is None or reconciler.ending or datum not in reconciler.holdings:
             return False
         holding = self._holding(point)
         return holding.phase is Phase.RELEASING and not holding.failures
 
     def is_voluntary_handover(self, point: Point) -> bool:
         """Return `is_handing_over`, unless a configuration change or a lease forces the release."""
+        system, datum = point
         return (
             self.is_handing_over(point)
             and self._holding(point).outdated is None
-            and point[1] in self._parts.reconciler.systems[point[0]].points
+            and datum in self._parts.reconciler.systems[system].points  # still configured
             and not self.lease_expired(point)
         )
 
     def is_running_hook(self, point: Point, event: str | None = None) -> bool:
-        """Return whether the node awaits the result of a hook, or of this hook."""
+        """Return whether the node awaits the result of the hook for `event`, or of any hook."""
         holding = self.holding(point)
         running = None if holding is None else holding.running
         return running is not None and event in (None, running)
@@ -279,8 +294,9 @@ class Beliefs:
 
     def lease_expired(self, point: Point) -> bool:
         """Return whether the node's lease on a data point has run out."""
-        permit = self._parts.lease_client.permits.get(point[0])
-        return permit is not None and permit.lapsed(point[1])
+        system, datum = point
+        permit = self._parts.lease_client.permits.get(system)
+        return permit is not None and permit.lapsed(datum)
 
     @property
     def can_grant(self) -> bool:
@@ -294,14 +310,16 @@ class Beliefs:
         parts = self._parts
         id = self._node.config.id
         systems = parts.reconciler.systems
+        # These systems are not retried automatically.
         quarantined = {name for name, system in systems.items() if system.quarantine.indefinite}
         yield from self._pending_eligibility(quarantined)
         for name, reconciler in systems.items():
             for datum, error in reconciler.failures().items():
-                if name not in quarantined or datum in reconciler.holdings:
+                given_up_for_good = name in quarantined and datum not in reconciler.holdings
+                if not given_up_for_good:
                     yield f"{id}: {datum}: {error}"
             for datum, holding in reconciler.holdings.items():
-                if holding.running not in (None, "check"):
+                if holding.running not in (None, "check"):  # `verify` recurs forever
                     yield f"{id} is running {holding.running} for {datum}"
         if parts.reconciler.orphaned.busy:
             yield f"{id} is releasing resources of an earlier configuration"
@@ -315,13 +333,13 @@ class Beliefs:
         config = self._node.config
         eligibility = self._parts.reconciler.eligibility
         for system in eligibility.ineligible:
-            if not self._stays_ineligible(system, system in quarantined):
+            if not self._stays_ineligible(system, quarantined=system in quarantined):
                 yield f"{config.id} is ineligible for {system}: {eligibility.reasons(system)}"
         for system in config.me.systems:
             if eligibility_state(self.record, system) is not eligibility.state(system):
                 yield f"{config.id} has not yet advertised its eligibility state for {system}"
 
-    def _stays_ineligible(self, system: str, quarantined: bool) -> bool:
+    def _stays_ineligible(self, system: str, *, quarantined: bool) -> bool:
         """Return whether only an operator or a change of role can make the node eligible."""
         exclusions = self._parts.reconciler.eligibility.exclusions
         state = eligibility_state(self.record, system)
@@ -330,6 +348,7 @@ class Beliefs:
             other_causes = causes - ROLE_CAUSES
             if not other_causes:
                 return True
+            # The state that the node would have without the role's causes.
             state = max(cause.state for cause in other_causes)
         settings = self._node.config.systems.get(system)
         manual_failback = settings is not None and settings.failback == math.inf

@@ -66,9 +66,10 @@ class SimulatedNode(ReconfigurableNode):
             delayed: Deferred[None] = deferLater(reactor, machine.disk.latency)
             return delayed.addCallback(lambda _: unless_hung(write))
 
-        stored = None
+        stored = None  # the consensus state on the disk
         loaded = _loaded(machine.config)
         if machine.file is not None:
+            # An empty disk gets a new storage identity, which no earlier run has had.
             stored = read(disk.load(AGREEMENT), lambda: f"{machine.id}{run}")
             loaded = starting(host, host.read(), machine.id, stored)
             machine.adopt(loaded.config)
@@ -94,7 +95,7 @@ class SimulatedNode(ReconfigurableNode):
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
         )
         super().__init__(environment, loaded, stored, machine.ticket)
-        machine.ticket = None
+        machine.ticket = None  # it is valid for this run only
         self._machine = machine
 
     @property
@@ -148,7 +149,8 @@ def _switching(machine: Machine, loaded: ActiveConfig) -> Iterator[None]:
 
 def _loaded(config: Config) -> ActiveConfig:
     """Return the equivalent of `flip.consensus.active_config.read` for a parsed file."""
-    return ActiveConfig(config, found_hooks(config), tuple(map(stretch, config.keys)), {}, {})
+    keys = tuple(map(stretch, config.keys))
+    return ActiveConfig(config, found_hooks(config), keys, file={}, shared={})
 
 
 def _report_as_hooks(machine: Machine, provider: AddressProvider) -> None:

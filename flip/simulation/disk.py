@@ -85,7 +85,7 @@ class MemoryDisk:
         if self._database is None or self.stale:
             return None
         complete = "SELECT value FROM facts WHERE name = 'complete'"
-        if self._database.execute(complete).fetchone() not in ((1,), (True,)):
+        if self._database.execute(complete).fetchone() != (1,):  # the row, or None without one
             return None
         return set(self._database.execute("SELECT system, datum FROM held"))
 

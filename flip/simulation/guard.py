@@ -52,6 +52,9 @@ class GuardProcess:
 
     Orders and reports are delivered in sequence through the receiver's reactor, so a frozen process
     reads them when it resumes and a dead process never does.
+
+    :param received: called in the daemon with each report.
+    :param lost: called in the daemon when the guard has exited.
     """
 
     def __init__(
@@ -75,7 +78,7 @@ class GuardProcess:
         lock = LockWaiter(SimulatedGuardLock(machine, self.name))
         device = WatchdogHandle(machine.watchdog, self.reactor.at_end)
         self._core = GuardCore(self.reactor.seconds, self._hooks, lock, self._send_report, device)
-        self.reactor.at_end.append(self._ended)
+        self.reactor.at_end.append(self._exited)
         daemon.at_end.append(self._daemon_ended)
 
     def send(self, order: Order) -> None:
@@ -108,7 +111,7 @@ class GuardProcess:
         """Notify the guard that a hook has exited."""
         self.deliver(lambda: self._core.ended(number, failure))
 
-    def _ended(self) -> None:
+    def _exited(self) -> None:
         self._hooks.guard_ended()
         self._daemon.deliver(self._lost)
 
@@ -125,6 +128,7 @@ class GuardProcess:
             self._timers.ensure(0, self._act)
 
     def _act(self) -> None:
+        """Let the guard do its due work; then exit, or sleep until its next deadline."""
         if self.reactor.dead:
             return
         self._core.act()
@@ -155,6 +159,7 @@ class SimulatedGuardLock:
         return orphans
 
     def give_up(self) -> None:
+        """Release the lock."""
         self._machine.guard_lock_holder = None
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
@@ -165,6 +170,7 @@ class SimulatedGuardLock:
             self._machine.left_running.pop(point, None)
 
     def remains(self, pid: int) -> bool:
+        """Return whether the hook with this process ID is still running."""
         return pid in self._machine.guarded_hooks
 
     def evict(self) -> None:
@@ -185,10 +191,10 @@ class GuardedHooks:
         self._machine = machine
         self._guard = guard
         # By the number that the guard gave it: each running hook, and the function that ends it.
-        self._ends: dict[int, tuple[HookCall, Callable[[bool, str | None], None]]] = {}
+        self._running: dict[int, tuple[HookCall, Callable[[bool, str | None], None]]] = {}
 
     def start(self, number: int, call: HookCall, limit: float) -> int:
-        """Start a hook and return its process ID."""
+        """Start a hook and return its process ID; its alarm follows `call.timeout`, not `limit`."""
         machine = self._machine
         pid = next(machine.pids)
         machine.guarded_hooks.add(pid)
@@ -196,13 +202,13 @@ class GuardedHooks:
 
         def end(good: bool, failure: str | None) -> None:
             if pid not in machine.guarded_hooks:
-                return
+                return  # it has already ended, or the machine has lost power
             machine.guarded_hooks.remove(pid)
-            del self._ends[number]
+            del self._running[number]
             finish(machine, call, good)
             self._guard.ended(number, failure)
 
-        self._ends[number] = call, end
+        self._running[number] = call, end
         if call.hook.units:
             run_units(machine, call, lambda: pid in machine.guarded_hooks, end)
         else:
@@ -211,7 +217,7 @@ class GuardedHooks:
 
     def signal(self, number: int, number_of_signal: signal.Signals) -> None:
         """Send a signal to a hook; a hanging hook ignores SIGTERM."""
-        run = self._ends.get(number)
+        run = self._running.get(number)
         if run is not None:
             call, end = run
             hangs = not call.hook.units and is_affected(call, self._machine.hanging)
@@ -220,7 +226,7 @@ class GuardedHooks:
 
     def guard_ended(self) -> None:
         """Kill the running `alive` hooks after the guard has exited or been killed."""
-        for call, end in list(self._ends.values()):
+        for call, end in list(self._running.values()):
             if call.event == "alive":
                 end(False, "killed by SIGKILL")
 
@@ -230,9 +236,9 @@ class GuardedHooks:
         machine = self._machine
         duration = machine.hook_time.draw(machine.rng)
         if is_affected(call, machine.slow):
-            before_term = call.timeout - grace(call.timeout)
+            before_term = call.timeout - grace(call.timeout)  # when the guard sends SIGTERM
             duration = max(duration, NARROWLY * before_term)
-        alarm = call.timeout + SLACK
+        alarm = call.timeout + SLACK  # the hook's own limit, in case its guard does not kill it
         if is_affected(call, machine.hanging) or duration >= alarm:
             machine.clock.after(alarm, lambda: end(False, "killed by SIGALRM"))
             return

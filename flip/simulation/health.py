@@ -5,7 +5,9 @@ from the same faults what the node ought to conclude, so that the invariants can
 what it advertises.
 
 A failing check with a penalty only lowers a node's preference; one without makes it unhealthy. A
-role check passes where the service is primary.
+role check passes where the service is primary. A check that hangs counts as failed, unless it has a
+`timeout_penalty`, which then applies instead. A role check with a `standby` setting denies the role
+only by that answer; any other failure leaves it silent.
 """
 
 from __future__ import annotations
@@ -54,33 +56,34 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     `timeout_penalty` hangs, which leaves the node unhealthy if the check had failed before.
     """
     failing, uncertain = _failing_and_uncertain(machine, system)
-    connected = machine.placement.connected(system)
+    connected = machine.placement.connected(system)  # the links of its addresses are up
 
     def health(failed: set[Check]) -> TrueHealth:
         unhealthy = not connected or any(not check.penalty for check in failed)
         return TrueHealth(unhealthy, sum(check.penalty for check in failed))
 
-    worst = health({*failing, *uncertain})
-    timeout_penalties = sum(check.timeout_penalty or 0 for check in {*uncertain})
-    return health({*failing}), worst._replace(penalty=worst.penalty + timeout_penalties)
+    best = health(failing)
+    worst = health(failing | uncertain)
+    timeout_penalties = sum(check.timeout_penalty or 0 for check in uncertain)
+    return best, worst._replace(penalty=worst.penalty + timeout_penalties)
 
 
-def _failing_and_uncertain(machine: Machine, system: str) -> tuple[list[Check], list[Check]]:
+def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], set[Check]]:
     """Return the checks that a node must count as failed, and those that it may."""
     checks = machine.config.systems[system].checks
     faults = machine.check_faults
     failing = [check for check in checks if _fails(machine, system, check)]
     uncertain = [check for check in checks if affects(faults.flaps, system, check)]
-    if system in faults.paused:
+    if system in faults.paused:  # the node keeps whichever results it had before
         frozen = [check for check in checks if is_pausable(check)]
         failing = [check for check in failing if check not in frozen]
         uncertain += frozen
     for check in checks:
         hangs = affects(faults.hangs, system, check)
         if hangs and check.timeout_penalty is not None and check in failing:
-            failing.remove(check)
+            failing.remove(check)  # it stays failed only if it had failed before it hung
             uncertain.append(check)
-    return failing, uncertain
+    return set(failing), set(uncertain)
 
 
 def is_pausable(check: Check) -> bool:
@@ -89,6 +92,7 @@ def is_pausable(check: Check) -> bool:
 
 
 def _fails(machine: Machine, system: str, check: Check) -> bool:
+    """Return whether a check cannot pass now, because it fails or hangs every time."""
     if check.kind == "link":
         link = machine.stack.links.get(check.target)
         return link is None or not link.up
@@ -116,7 +120,7 @@ def role_may_deny(machine: Machine, system: str) -> bool:
     faults = machine.check_faults
     if check is None or affects(faults.hangs, system, check):
         return False
-    if check.standby is None:
+    if check.standby is None:  # then every failure counts as a standby's answer
         return not role_passes(machine, system)
     return not is_primary(machine, system) and not affects(faults.fails, system, check)
 
@@ -124,8 +128,9 @@ def role_may_deny(machine: Machine, system: str) -> bool:
 def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
     """Return whether a role check can end with neither "primary" nor "standby"."""
     faults = machine.check_faults
-    refuses = affects(faults.fails | faults.flaps, system, check)
-    return affects(faults.hangs, system, check) or (refuses and check.standby is not None)
+    if affects(faults.hangs, system, check):
+        return True
+    return check.standby is not None and affects(faults.fails | faults.flaps, system, check)
 
 
 def misjudged_role(machine: Machine, system: str) -> str | None:
@@ -167,6 +172,7 @@ def misjudged_penalty(machine: Machine, system: str) -> str | None:
 
 
 def _held(machine: Machine, system: str) -> list[tuple[str, str]]:
+    """Return the data points of a system that the node claims to hold."""
     claims = machine.beliefs.claims.get(system, {})
     return [(system, datum) for datum, phase in claims.items() if phase is Phase.HELD]
 
@@ -185,40 +191,45 @@ class SimulatedProber:
         self._reactor = reactor
 
     def links(self) -> SimulatedKernel:
+        """Return a new connection to the kernel, from which link checks read the interfaces."""
         return SimulatedKernel(self._machine, self._reactor)
 
     def probe(self, system: str, name: str = "") -> Deferred[None]:
         """Run a system's check of this name; the result fails if the check does."""
         machine = self._machine
-        check_faults = machine.check_faults
-        rng = machine.rng
         checks = (self._config or machine.config).systems[system].probed
         (check,) = (check for check in checks if check.name == name)
         if check.kind == "link":
             return LinkProbe(self.links, check.target).look()
-        fails = affects(check_faults.fails, system, check) or (
-            affects(check_faults.flaps, system, check) and rng.random() < FLAPS
-        )
-        error = CheckFailed
-        if not fails and check.role and not is_primary(machine, system, self._config):
-            fails = True
-            error = CheckFailed if check.standby is None else StandbyAnswer
-        duration = CHECK_TIME.draw(rng)
-        if affects(check_faults.hangs, system, check) or duration > check.timeout:
-            duration = check.timeout
-            fails = True
-            error = CheckTimedOut
-        if name == VERIFY_NAME:
-            fails = not all(map(machine.service_works, _held(machine, system)))
+        duration, error = self._outcome(system, check)
         done: Deferred[None] = Deferred()
 
         def end() -> None:
             if done.called:
                 return  # cancelled
-            if fails:
+            if error is not None:
                 done.errback(error(f"({system}: simulated failure)"))
             else:
                 done.callback(None)
 
         machine.world.schedule(duration, lambda: self._reactor.deliver(end))
         return done
+
+    def _outcome(self, system: str, check: Check) -> tuple[float, type[CheckFailed] | None]:
+        """Return the seconds that a check takes, and the class of its error; None if it passes."""
+        machine = self._machine
+        faults = machine.check_faults
+        flaps = affects(faults.flaps, system, check)
+        fails = affects(faults.fails, system, check) or (flaps and machine.rng.random() < FLAPS)
+        error = CheckFailed
+        if not fails and check.role and not is_primary(machine, system, self._config):
+            fails = True
+            error = CheckFailed if check.standby is None else StandbyAnswer
+        duration = CHECK_TIME.draw(machine.rng)
+        if affects(faults.hangs, system, check) or duration > check.timeout:
+            duration = check.timeout
+            fails = True
+            error = CheckTimedOut
+        if check.name == VERIFY_NAME:  # its result depends only on the services
+            fails = not all(map(machine.service_works, _held(machine, system)))
+        return duration, error if fails else None

@@ -3,6 +3,9 @@
 No program runs. A hook is a timer on the machine's clock: `begin` applies its effect on what the
 machine serves when it starts, and `finish` when it ends. A hook acts on a plain resource, on
 systemd units, or on a service that the simulation models as one unit with the data point's name.
+
+Each running hook has a function `end`, which is also its key in `Machine.running_hooks`. Its timer,
+its timeout and a kill all call that function, and only the first call finds the key and has effect.
 """
 
 from __future__ import annotations
@@ -42,11 +45,12 @@ class SimulatedHooks:
     def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
         self._machine = machine
         self._reactor = reactor
-        self._ended = False
+        self._ended = False  # after `end_all`, `run` starts no more hooks
         # A separate generator, so that state hooks do not affect the durations of other hooks.
         self._rng = random.Random(f"{machine.world.seed} {machine.id} {machine.world.now}")
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
+        """Run a resource hook, once for each member of its data point."""
         if len(call.members) > 1:
             return run_group(call, self._run_one, self._reactor.seconds)
         return self._run_one(call)
@@ -66,6 +70,7 @@ class SimulatedHooks:
         return self._spawn(duration, succeeds, lambda good: finish(machine, call, good))
 
     def _run_units(self, call: HookCall) -> Deferred[HookResult]:
+        """Run the units hook, whose duration and result come from the simulated systemd."""
         machine = self._machine
         began = self._reactor.seconds()
         done: Deferred[HookResult] = Deferred(lambda _: end(False))
@@ -100,7 +105,7 @@ class SimulatedHooks:
         """Run a state hook; the resource's state is undefined until the hook succeeds."""
         if not call.hook.argv:
             return fail(HookFailed(no_executable(call), clean=True))
-        if not call.given:
+        if not call.given:  # only a state hook gets a JSON document
             return self._run_script(call)
         machine = self._machine
         world = machine.world
@@ -140,7 +145,11 @@ class SimulatedHooks:
         *,
         killable: bool = False,
     ) -> Deferred[HookResult]:
-        """End a hook after `duration`; `finished` is called even if its parent has died."""
+        """End a hook after `duration`; `finished` is called even if its parent has died.
+
+        :param good: whether it succeeds, unless it is killed first.
+        :param killable: cancelling the result kills the hook.
+        """
         machine = self._machine
         canceller = (lambda _: end(False)) if killable else None
         done: Deferred[HookResult] = Deferred(canceller)
@@ -186,6 +195,7 @@ class SimulatedHooks:
             duration = max(duration, NARROWLY * limit)
         if is_affected(call, machine.hanging) or duration > limit:
             return limit, False
+        # "check" is the event of the `verify` hook, which reports the true state.
         if call.event == "check" and machine.is_service(call):
             return duration, machine.service_works((call.system, call.datum))
         if call.event == "check":
@@ -207,11 +217,12 @@ def run_units(
     :param exited: called before that with the exit status of a failure.
     """
     steps = handle(call.event, call.datum, list(call.words))
-    boot = machine.services.boots
+    boots_at_start = machine.services.boots
     stack = _unit_names(call)
 
     def proceed(answer: tuple[int, str] | None = None) -> None:
-        if not lives() or machine.services.boots != boot:
+        """Give the hook the status and output of its last `systemctl`, and run its next one."""
+        if not lives() or machine.services.boots != boots_at_start:
             return
         try:
             command = next(steps) if answer is None else steps.send(answer)
@@ -223,7 +234,8 @@ def run_units(
         else:
             machine.services.systemctl(command, proceed, call, stack)
 
-    machine.clock.after(machine.hook_time.draw(machine.rng) / 2, proceed)
+    startup_time = machine.hook_time.draw(machine.rng) / 2  # the jobs add their own time
+    machine.clock.after(startup_time, proceed)
 
 
 def _unit_names(call: HookCall) -> tuple[str, ...]:
@@ -259,7 +271,8 @@ def _begin_service(services: Services, call: HookCall) -> None:
 def finish(machine: Machine, call: HookCall, good: bool) -> None:
     """Record the end of a hook; a resource counts as served until `down` succeeds."""
     if call.event == "check" and call.hook.units:
-        return
+        return  # as in `begin`
+    # Only a hook's own service changes here; the units hook has used `systemctl`.
     unit = None if call.hook.units else machine.services.units.get(call.datum)
     if unit is not None and unit.state is _STATE_DURING_HOOK.get(call.event):
         state = UnitState.ACTIVE if call.event == "alive" else UnitState.INACTIVE

@@ -75,6 +75,7 @@ class SimulatedHost:
                 lacking = hook.program.name
                 if lacking in self._machine.lacks:
                     absent = missing_hook(lacking)
+                    # Beside a provider, only the service's program is missing.
                     system_hooks[event] = hook._replace(service=absent) if hook.service else absent
                     problem = Problem(f"cluster.system.{name}.{event}", f"no {lacking}")
                     missing[name] = (*missing.get(name, ()), problem)
@@ -98,6 +99,7 @@ class SimulatedHost:
         present = {
             name: None if link.up else "is down" for name, link in machine.stack.links.items()
         }
+        # `Machine.adopt` creates these when it switches to the configuration that names them.
         planned = dict.fromkeys(self._named - machine.interfaces - machine.lacks)
         return planned | present
 
@@ -126,7 +128,10 @@ class SimulatedHost:
         listed = (unit for system in systems for unit in system.units)
         lacking = (unit for unit in listed if unit in machine.lacks)
         return Survey(
-            {unit: UnitFault(f"{unit} is not installed", "Install it", True) for unit in lacking},
+            {
+                unit: UnitFault(f"{unit} is not installed", "Install it", absent=True)
+                for unit in lacking
+            },
             frozenset(name for name, unit in machine.services.units.items() if unit.runs),
             restarting={
                 name: RestartingUnit(name, unit.restarts, unit.state is UnitState.ACTIVE)
@@ -169,8 +174,9 @@ def _hooks(system: System, id: str) -> dict[str, Hook]:
 
 
 def _hook(program: Program) -> Hook:
+    """Resolve a program, which is a name or a tuple of a name and its arguments."""
     if program[0] == UNITS_HOOK:
-        return Hook("units", (str(OWN / UNITS_HOOK),), tuple(program[1:]))
+        return Hook("units", argv=(str(OWN / UNITS_HOOK),), arguments=tuple(program[1:]))
     if isinstance(program, str):
-        return Hook(program, (program,))
-    return Hook(program[0], program[:1], program[1:])
+        return Hook(program, argv=(program,))
+    return Hook(program[0], argv=program[:1], arguments=program[1:])

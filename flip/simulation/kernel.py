@@ -50,6 +50,7 @@ class StackClient:
 
     def __init__(self, stack: Stack, clock: IReactorTime) -> None:
         self._stack = stack
+        # The process's copy of the stack; after `start`, only the `_learn` methods change it.
         self._addresses: dict[Address, Assigned] = {}
         self._places: dict[str, dict[Address, None]] = {}  # the same addresses in order, by IP
         self._links: dict[str, Link] = {}
@@ -81,6 +82,7 @@ class StackClient:
             done.callback([*results, *_unavailable(count - len(results))])
 
     def _disconnect(self) -> None:
+        """Undo what the process's sockets do in the stack; `Stack.prolonged` outlasts them."""
         self._stack.unwatch(self)
         self._stack.muted = ()
         self._stack.requested = None
@@ -103,6 +105,7 @@ class StackClient:
         results: _Results,
         done: Deferred[_Results],
     ) -> None:
+        """Apply one batch, extending `results` in place, and queue the rest or the completion."""
         results += map(self._stack.change, changes[:AT_ONCE])
         rest = changes[AT_ONCE:]
 
@@ -214,7 +217,7 @@ class StackClient:
         self._notify(lambda: self._learn_link(name, link))
 
     def _notify(self, callback: Callable[[], None]) -> None:
-        """Queue the handling of a notification."""
+        """Queue the handling of a notification, which a subclass may lose."""
         self._enqueue(callback)
 
     def _enqueue(self, callback: Callable[[], None]) -> None:
@@ -231,6 +234,7 @@ class StackClient:
         raise NotImplementedError
 
     def _learn(self, address: Address, assigned: Assigned | None) -> None:
+        """Update the copy of an address; None means that it was removed."""
         if assigned is None:
             self._addresses.pop(address, None)
             self._places.get(address.ip, {}).pop(address, None)
@@ -284,7 +288,7 @@ class SimulatedKernel(StackClient):
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
             return succeed(None)
-        if claim:
+        if claim:  # the frame also announces the address
             self._machine.announce(address)
         world = self._machine.world
         for machine in world.machines.values():
@@ -345,11 +349,12 @@ class SimulatedRoutes:
 
     def table_number(self, name: str) -> int | None:
         """Return a number for any name, because simulated hosts define all of them."""
-        return zlib.crc32(name.encode()) or 1
+        return zlib.crc32(name.encode()) or 1  # 0 is not a table
 
     def _change(self, change: Reroute) -> bool | AddressError:
         """Add or remove a route; return False if the route to remove is absent."""
-        if change.there:
+        is_addition = change.there
+        if is_addition:
             self.installed.insert(len(self.installed) if change.last else 0, change.what)
         elif change.what in self.installed:
             self.installed.remove(change.what)
@@ -365,7 +370,7 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
     """Yield the delay in seconds and the MAC address of each reply to an address probe.
 
     The kernel of any reachable machine that has the address replies, regardless of the state of
-    that machine's processes.
+    that machine's processes. The delay is a round trip: twice the one-way delay.
     """
     world = asker.world
     network = asker.world.network
@@ -381,8 +386,8 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
 def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
     """Broadcast a client's request, and yield the delay and the MAC address of each reply.
 
-    Unlike a probe, it and its replies are lost as datagrams are. Interfaces of the same name are on
-    the same link.
+    Unlike a probe, it and its replies can be lost, by the rules of `Network.carries`. Interfaces of
+    the same name are on the same link.
     """
     world = asker.world
     network = asker.world.network
@@ -401,6 +406,7 @@ def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
 
 
 def _receive_token(stack: Stack, address: Address, token: bytes) -> None:
+    """Pass a token to the process that listens, unless the link is down or a firewall drops it."""
     link = stack.links.get(address.interface)
     if link is not None and link.up and stack.token_heard and address.ip not in stack.filtered:
         stack.token_heard(address.interface, address.ip, token)

@@ -52,7 +52,7 @@ class SimulatedLifetimes:
         self._hz = hz
         self._ends: dict[Address, float] = {}  # expiry times on the machine's clock
         self._phase = rng.random()  # offset of the kernel's second boundaries
-        self._check_at = math.inf
+        self._check_at = math.inf  # the next check on the machine's clock; inf if none is planned
         self._checks = 0  # checks scheduled so far; only the latest is valid
 
     def begin(self, address: Address, seconds: int | None) -> None:
@@ -90,9 +90,10 @@ class SimulatedLifetimes:
                 del self._ends[address]
                 self._end(address)
         if self._ends and self._check_at == math.inf:
+            # The kernel checks at least every `PERIOD`, and waits at least `PAUSE` in between.
             earliest = min(*self._ends.values(), now + PERIOD)
             due = max(self._rounded(earliest), now + PAUSE)
-            step = granularity(due - now, self._hz)
+            step = granularity(due - now, self._hz)  # of the timer wheel; `due` is rounded up to it
             self._plan(math.ceil((due - self._phase) / step) * step + self._phase)
         return True
 

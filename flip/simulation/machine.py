@@ -3,7 +3,8 @@
 A `Machine` is the ground truth about one server. Faults act on it, simulated hooks and the
 simulated kernel record their effects in it, and it reports each change to the world's observers.
 Its processes are the daemon, which runs the node, and the guards (lease watchdogs). A `Point` is a
-pair of a system's name and a data point's ID.
+pair of a system's name and a data point's ID. Its members are the resources that it groups; a plain
+data point is its own only member.
 """
 
 from __future__ import annotations
@@ -45,7 +46,9 @@ HOOK_TIME = Uniform(0.005, 0.04)  # duration of a hook that adds an address
 
 @dataclass
 class FailingSystems:
-    """The systems whose health checks fail, hang or flap on a machine.
+    """The systems whose health checks fail, hang or flap on a machine, and those that are paused.
+
+    An entry of the three sets is SYSTEM, or SYSTEM/CHECK for a single check.
 
     :ivar paused: maps the current name of each paused system to its name when it was paused.
     """
@@ -59,103 +62,100 @@ class FailingSystems:
 class Machine:
     """A simulated host, whose disk and served resources outlive its processes.
 
-    :ivar served: the data points that are at least partly active here: those in `addressed`, and
-        those for which a unit of `services` runs.
-    :ivar addressed: the data points with an address in `stack`, and those of plain hooks from the
-        start of `alive` to the end of `down`. Use `serve` and `cease` to change.
-    :ivar check_faults: the systems with faulty health checks.
-    :ivar drained: per system, the drain that the operator wants; `drained_node` for the node.
-    :ivar pausing: the systems that the operator wants to be paused.
-    :ivar drain_commanded_at: per system, when a process last received a drain or undrain command.
-    :ivar drain_acknowledged: per system, the drain state that is durable, until the disk is lost.
-    :ivar overruns: the probability that a kernel notification overruns the process's socket.
-    :ivar uplink: the interface that also carries gossip; None if gossip has a dedicated one.
-    :ivar processes: the reactor of each running process, by process name.
-    :ivar retired: true while the machine is outside the cluster; `start` then does nothing.
-    :ivar node: the daemon's node, or None if no daemon runs; `reactor` is its reactor.
-    :ivar failing: (event, data point) pairs whose hooks fail. Those in `hanging` hang, and those in
-        `slow` succeed just before their timeout.
-    :ivar current_hooks: by data point, the hook that has started during this run and not ended.
-    :ivar blind: true while a fault makes the running node ignore its peers.
-    :ivar cannot_switch: true while a running node fails to activate any other configuration.
-    :ivar state_calls: by system and member, the last state hook call.
-    :ivar file: the configuration file; None if the node does not take part in consensus.
-    :ivar interfaces: every interface ever created; those in `lacks` are never created.
-    :ivar pids: the source of new process IDs.
-    :ivar guards_starve: true while guards, including newly started ones, get no CPU time.
-    :ivar guards_thawed: when the guards, or a daemon without one, last resumed with stale state.
-    :ivar guard_lock_holder: the process with the guard lock: a guard, or the daemon as a fallback.
-    :ivar left_running: the hooks that would be orphaned if the guard were killed now.
-    :ivar guarded_hooks: the process IDs of running hooks started by any guard.
-    :ivar running_hooks: for each other running hook, its completion callback and parent reactor.
+    Its fields are grouped and described in `__init__`. Most are public, because faults and the
+    simulated hooks and guards write them, and the invariants read them.
+
+    Three collections describe what is active here, and only `serve`, `cease` and a change of a unit
+    update them. A data point is in `addressed` exactly while it has an entry in `_members` that is
+    not empty. It is in `served` exactly while it is in `addressed` or a unit runs for it.
     """
 
     def __init__(self, world: Environment[Machine], config: Config, disk: MemoryDisk) -> None:
         self.id = config.id
         self.config = config
+        # The configuration file; None if the node does not take part in consensus.
+        self.file: Mapping[str, Any] | None = None
         self.disk = disk
+        self.disks_lost = 0
         self.world = world
         self.clock = Clock(world.agenda)
         self.rng = random.Random(f"{world.seed} {self.id}")
-        self.served: set[Point] = set()
+
+        # The resources.
+        self.served: set[Point] = set()  # at least partly active
+        # With an address in `stack`, or, for plain hooks, from `alive`'s start to `down`'s end.
         self.addressed: set[Point] = set()
+        self._members: dict[Point, set[str]] = {}  # the active members of each data point
         self.services = Services(
             self.clock, random.Random(f"{world.seed} {self.id} services"), self._unit_changed
         )
-        self._members: dict[Point, set[str]] = {}  # the active members of each data point
-        self.check_faults = FailingSystems()
-        self.drained: dict[str, bool] = {}
-        self.drained_node = False
-        self.pausing: set[str] = set()
-        self.drain_commanded_at: dict[str, float] = {}
-        self.drain_acknowledged: dict[str, bool] = {}
-        self.overruns = 0.0
-        self.uplink: str | None = None
-        self.processes: dict[str, VirtualReactor] = {}
+
+        # The processes. `node` and `reactor` are the daemon's, and both are None without one.
+        self.processes: dict[str, VirtualReactor] = {}  # by process name
+        self.pids = count(1)  # the source of new process IDs
         self.node: Node | None = None
         self.reactor: VirtualReactor | None = None
+        self.leaving = False  # the latest daemon has received SIGTERM
+        self.stopped = False  # the latest daemon has exited on its own
+        self.retired = False  # the machine is outside the cluster, so `start` does nothing
+        self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
+        self._starts = 0  # how often a daemon has started
+        self._eligibility: dict[str, EligibilityState] = {}  # by system, as observers were told
+
+        # The guards.
+        self.guards_starve = False  # guards, including newly started ones, get no CPU time
+        # When the guards, or a daemon without one, last resumed with stale state; -inf if never.
+        self.guards_thawed = -math.inf
+        self.guard_lock_holder: str | None = None  # a guard's name, or `DAEMON` as a fallback
+        self.left_running: dict[Point, OrphanedHook] = {}  # orphaned if the guard were killed now
+
+        # The hooks.
         self.hook_time: Distribution = HOOK_TIME
+        self.current_hooks: dict[Point, HookCall] = {}  # started during this run, and not ended
+        self.guarded_hooks: set[int] = set()  # the process IDs of running hooks of any guard
+        # For each other running hook: the function that ends it, and its parent's reactor.
+        self.running_hooks: dict[Callable[[bool], None], VirtualReactor] = {}
+        self.runs: list[tuple[float, str, str]] = []  # time, event and data point of each hook
+        # By system and member: the event of the last state hook call since the boot.
+        self.state_calls: dict[tuple[str, str], str] = {}
+        self.state_hook_time = 0.0  # the total seconds of successful state hooks
+
+        # Faults. The three sets of hooks hold pairs of an event and a data point's ID or a member.
         self.failing: set[tuple[str, str]] = set()
         self.hanging: set[tuple[str, str]] = set()
-        self.slow: set[tuple[str, str]] = set()
-        self.current_hooks: dict[Point, HookCall] = {}
-        self.blind = False
-        self.cannot_switch = False
-        self.state_calls: dict[tuple[str, str], str] = {}
-        self.state_hook_time = 0.0  # the total seconds of its successful state hooks
-        self.runs: list[tuple[float, str, str]] = []  # time, event and data point of each hook
+        self.slow: set[tuple[str, str]] = set()  # these succeed just before their timeout
+        self.check_faults = FailingSystems()
+        self.lacks: set[str] = set()  # the missing programs, units and interfaces
+        self.overruns = 0.0  # the probability that a kernel notification overruns its socket
+        self.blind = False  # the running node ignores its peers
+        self.cannot_switch = False  # a running node fails to activate any other configuration
         self.wall_offset = 0.0  # seconds by which the wall clock has jumped
-        self.leaving = False  # the daemon has received SIGTERM
-        self.retired = False
-        self.stopped = False  # the node exited on its own
-        self.file: Mapping[str, Any] | None = None
-        self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
-        self.disks_lost = 0
-        self.pids = count(1)
-        self.guards_starve = False
-        self.guards_thawed = -math.inf
-        self.guard_lock_holder: str | None = None
-        self.left_running: dict[Point, OrphanedHook] = {}
-        self.guarded_hooks: set[int] = set()
-        self.running_hooks: dict[Callable[[bool], None], VirtualReactor] = {}
+        self._slowness = WORK
+
+        # The operator's commands, by system; `faults.operators` retries them until they succeed.
+        self.pausing: set[str] = set()  # the systems that the operator wants to be paused
+        self.drained: dict[str, bool] = {}  # wanted: drained or undrained; absent if never asked
+        self.drained_node = False  # the wanted drain is for the whole node
+        self.drain_commanded_at: dict[str, float] = {}  # when a node last got either command
+        # The state that a node has confirmed as durable; absent while that state is unknown.
+        self.drain_acknowledged: dict[str, bool] = {}
+
+        # The devices and the kernel.
+        self.uplink: str | None = None  # also carries gossip; None if gossip has its own interface
         self.watchdog = Watchdog(self.clock, self._reset)
         self.stack = Stack(
             world.agenda,
             self.clock,
             random.Random(f"{world.seed} {self.id} stack"),
-            (),
-            len(world.machines),
+            interfaces=(),
+            number=len(world.machines),
         )
-        self.interfaces: set[str] = set()
-        self.lacks: set[str] = set()  # the missing programs, units and interfaces
+        self.interfaces: set[str] = set()  # all ever created, including unplugged ones
         self._create_interfaces(config)
         self.placement = Placement(config, self.stack)
-        self.stack.watch(self)
+        self.stack.watch(self)  # only now, because its notifications need `placement`
         self.stack.lapsing = self._lapsing
         self.stack.refuses = self._refuses
-        self._slowness = WORK
-        self._eligibility: dict[str, EligibilityState] = {}
-        self._starts = 0
 
     @property
     def address(self) -> str:
@@ -258,11 +258,12 @@ class Machine:
         self.leaving = self.stopped = self.blind = False
         self.current_hooks.clear()
         self._eligibility.clear()
-        if self.ticket is None:
+        if self.ticket is None:  # only a graceful restart keeps a pause
             self.check_faults.paused.clear()
         self.disk.resume()  # no process starts on a hung disk
         self._starts += 1
         self.reactor = self.spawn(DAEMON)
+        # `node` is set before the service starts, because observers of its first hooks read it.
         self.node = self.world.daemon(self, self.reactor, self._starts)
         self.world.note(f"{self.id} starts")
         self.node.startService()
@@ -321,8 +322,8 @@ class Machine:
         """Simulate a power loss, which ends all processes and removes all served resources."""
         if self.reactor is not None:
             self._end_daemon(f"{self.id} loses power", silently=True)
-        self.guarded_hooks.clear()
-        self.state_calls = {}
+        self.guarded_hooks.clear()  # before the guards end, so that their hooks report no result
+        self.state_calls = {}  # a new object: state hooks that still run update only the old one
         self.ticket = None
         for name in list(self.processes):
             self.end(name, silently=True)
@@ -338,12 +339,12 @@ class Machine:
         self.world.note(f"{self.id} is reset by its watchdog device")
         for reset in self.world.observers.reset:
             reset(self)
-        restarts = self.node is not None
-        starts = self._starts
+        had_daemon = self.node is not None
+        starts_before = self._starts
         self.reboot()
 
         def boot() -> None:
-            if restarts and starts == self._starts:
+            if had_daemon and self._starts == starts_before:  # nothing else has started it since
                 self.start()
 
         self.world.schedule(BOOT_TIME, boot)
@@ -352,7 +353,7 @@ class Machine:
         """Replace the disk with an empty one."""
         self.drain_acknowledged.clear()
         self.disks_lost += 1
-        self.watchdog.arming = None
+        self.watchdog.arming = None  # that record is a file on the disk
         self.disk.lose()
 
     def leave(self) -> Deferred[None]:
@@ -373,7 +374,7 @@ class Machine:
         """Send SIGCONT to a process."""
         self.world.note(f"{self.id} resumes")
         reactor = self.processes[name]
-        reactor.frozen = False
+        reactor.frozen = False  # observers must see it running before it handles its backlog
         if not self.guards:
             self.guards_thawed = self.world.now
         self._process_changed()
@@ -410,7 +411,8 @@ class Machine:
     def hook_started(self, call: HookCall) -> None:
         """Record the start of a hook and notify observers."""
         self.current_hooks[call.system, call.datum] = call
-        if self.services.units and call.event == "alive" and call.hook.provided:
+        adds_addresses = call.event == "alive" and call.hook.provided
+        if adds_addresses and self.services.units:  # a service's start may have delayed this call
             self.placement.expect((call.system, call.datum))
         self.runs.append((self.world.now, call.event, call.datum))
         self.world.note(f"{self.id}: {call.event} {call.datum}")
@@ -427,7 +429,8 @@ class Machine:
 
     def serve(self, point: Point, member: str | None = None) -> None:
         """Mark a data point, or one of its members, as served, as an `alive` hook does."""
-        self._members.setdefault(point, set()).add(point[1] if member is None else member)
+        _, datum = point
+        self._members.setdefault(point, set()).add(datum if member is None else member)
         if point not in self.addressed:
             self.addressed.add(point)
             self._addressed_changed(point)
@@ -451,6 +454,7 @@ class Machine:
     def _unit_changed(
         self, unit: SimulatedUnit, before: Point | None, call: HookCall | None
     ) -> None:
+        """Handle a change of a unit, which ran for the data point `before` until now."""
         self.world.note(f"{self.id}: {unit.name} is {'hung' if unit.hung else unit.state.value}")
         for point in filter(None, (before, unit.point)):
             self._update_served(point)
@@ -468,8 +472,9 @@ class Machine:
                 served_changed(self, point, serves)
 
     def _units(self, point: Point) -> list[SimulatedUnit]:
-        system = self.config.systems.get(point[0])
-        return [self.services[name] for name in units_of(system, point[1])] if system else []
+        system_name, datum = point
+        system = self.config.systems.get(system_name)
+        return [self.services[name] for name in units_of(system, datum)] if system else []
 
     def service_works(self, point: Point) -> bool:
         """Return whether all configured units of a data point work."""
@@ -477,24 +482,30 @@ class Machine:
 
     def service_is_whole(self, point: Point) -> bool:
         """Return `service_works`, apart from failures that flip is not configured to notice."""
-        system = self.config.systems.get(point[0])
+        system_name, _ = point
+        system = self.config.systems.get(system_name)
         if system is None or system.verify or system.verify_check:
             return self.service_works(point)
+        # Without `verify`, flip cannot see that a unit hangs, so only the states count.
         states = {unit.state for unit in self._units(point)}
         if system.units:
             return states <= {UnitState.ACTIVE}
-        return states <= {UnitState.ACTIVE, UnitState.FAILED}  # flip cannot see this crash
+        return states <= {UnitState.ACTIVE, UnitState.FAILED}  # flip cannot see this crash either
 
     def is_service(self, call: HookCall) -> bool:
         """Return whether a call is for a service, rather than for VIPs or plain resources."""
-        if call.hook.provided or call.hook.units:
-            return not call.hook.provided
+        if call.hook.provided:
+            return False
+        if call.hook.units:
+            return True
         point = call.system, call.datum
         if call.event != "down":
             return bool(self._units(point))
         # `down` may belong to an earlier configuration, so check what is active here.
-        plain = point in self.addressed and self.placement.gone(point)
-        return not plain and (call.datum in self.services.units or bool(self._units(point)))
+        is_plain_resource = point in self.addressed and self.placement.gone(point)
+        if is_plain_resource:  # a hook has activated it, and it has no address
+            return False
+        return call.datum in self.services.units or bool(self._units(point))
 
     def whole(self, point: Point) -> bool:
         """Return whether all members of a data point are active and reachable on this machine."""
@@ -502,8 +513,8 @@ class Machine:
             return False
         if self.placement.addresses_of(point):
             return self.placement.whole(point)
-        system = self.config.systems.get(point[0])
-        datum = point[1]
+        system_name, datum = point
+        system = self.config.systems.get(system_name)
         if system is None or datum not in system.points or system.units:
             return True  # no member can be missing
         return self._members.get(point, set()).issuperset(system.points[datum].members)
@@ -551,6 +562,7 @@ class Machine:
             link_changed(self, name, up)
 
     def _lapsing(self, address: Address) -> None:
+        """Tell observers that the kernel is about to remove an address whose lifetime has ended."""
         if (point := self.placement.point_of(address)) is not None:
             for lapsed in self.world.observers.lapsed:
                 lapsed(self, point)
@@ -558,8 +570,11 @@ class Machine:
     def _refuses(self, change: AddAddress | RemoveAddress) -> bool:
         """Return whether the kernel rejects a change, because the equivalent hook would fail."""
         point = self.placement.point_of(change.address)
+        if point is None:
+            return False
+        _, datum = point
         event = "alive" if isinstance(change, AddAddress) else "down"
-        return point is not None and (event, point[1]) in self.failing
+        return (event, datum) in self.failing
 
     def _process_changed(self) -> None:
         for process_changed in self.world.observers.process_changed:
@@ -579,6 +594,7 @@ class Machine:
         return self._eligibility.get(system, EligibilityState.FIT)
 
     def _update_eligibility(self) -> None:
+        """Tell observers of each change in the eligibility states that the node advertises."""
         record = self.beliefs.record
         for system in self.config.me.systems:
             advertised = eligibility_state(record, system)

@@ -18,7 +18,7 @@ from zope.interface import implementer
 
 from flip.simulation.distributions import Distribution, Uniform
 
-Address = tuple[str, int]
+Address = tuple[str, int]  # an IP address and a port; a plain `str` address is only the IP
 
 LATENCY = Uniform(0.0005, 0.002)  # seconds, on a healthy network
 OVERTAKEN = Uniform(0.0, 0.05)  # extra delay of a reordered datagram
@@ -75,9 +75,9 @@ class Network:
         self.schedule = schedule
         self._rng = rng
         self._cut: set[tuple[str, str]] = set()  # (source, target) pairs that drop packets
-        self._detached: set[str] = set()
+        self._detached: set[str] = set()  # the addresses whose link is down
         self._holding: set[tuple[str, str]] = set()  # pairs whose datagrams wait in `_held`
-        self._held: list[tuple[Address, bytes, Address]] = []
+        self._held: list[tuple[Address, bytes, Address]] = []  # source, content and target
         self._udp: dict[Address, _UDPPort] = {}
         self._tcp: dict[Address, Listener] = {}
         self._watchers: list[Callable[[Address, bytes, Address], None]] = []
@@ -186,21 +186,22 @@ class Network:
 
     def send_datagram(self, source: Address, packet: bytes, target: Address) -> None:
         """Count a datagram, and schedule its arrival subject to the network's faults."""
-        here = source[0]
-        there = target[0]
-        self.sent[here] += 1
-        self.sent_bytes[here] += len(packet)
+        source_ip = source[0]
+        target_ip = target[0]
+        self.sent[source_ip] += 1
+        self.sent_bytes[source_ip] += len(packet)
         for watcher in self._watchers:
             watcher(source, packet, target)
-        if self._holding and (here, there) in self._holding:
+        if self._holding and (source_ip, target_ip) in self._holding:
             self._held.append((source, packet, target))
             return
+        # A fault that is off draws no random number and costs no lookup.
         rng = self._rng
         copies = 2 if self.duplication and rng.random() < self.duplication else 1
         for _ in range(copies):
             if self.loss and rng.random() < self.loss:
                 continue
-            if (self._cut or self._detached) and not self.passes(here, there):
+            if (self._cut or self._detached) and not self.passes(source_ip, target_ip):
                 continue
             delay = self.latency.draw(rng)
             if self.reordering and rng.random() < self.reordering:

@@ -23,7 +23,8 @@ from flip.unit_names import instance
 
 Point = tuple[str, str]  # a system and one of its data points
 DETECTED = "eth0"  # where every machine finds the VIPs whose config names no interface
-SUBNETS = (Address(DETECTED, "198.18.0.1", 0), Address(DETECTED, "100::1", 0))  # contain any VIP
+# Each host's own addresses. With a prefix length of 0, their subnets contain any VIP.
+SUBNETS = (Address(DETECTED, "198.18.0.1", 0), Address(DETECTED, "100::1", 0))
 
 
 def provided(system: System) -> bool:
@@ -59,6 +60,7 @@ def addresses_in(config: Config, node: str | None = None) -> Iterator[tuple[Poin
 
 
 def _address(member: str, config: Mapping[str, Any]) -> Address:
+    """Return a member's address; a prefix length in its text overrides that in `config`."""
     interface = ip_interface(member)
     prefix = interface.network.prefixlen
     if "/" not in member:
@@ -90,7 +92,7 @@ def uplink(config: Config) -> str | None:
 
 def counterpart(config: Config, node: str, name: str | None) -> str | None:
     """Return the interface on which `node` has the addresses that `config` has on `name`."""
-    if seen_by(config, node).systems is config.systems:
+    if seen_by(config, node).systems is config.systems:  # the node overrides nothing
         return name
     points = {point for point, address in addresses_in(config) if address.interface == name}
     return next(
@@ -107,33 +109,40 @@ def _common_bits(first: IPv4Address | IPv6Address, second: IPv4Address | IPv6Add
 
 
 class Placement:
-    """An index between data points and the addresses in a machine's network stack."""
+    """An index between data points and the addresses in a machine's network stack.
+
+    It does not decide which node owns a data point, unlike the reconciler's placement.
+    """
 
     def __init__(self, config: Config, stack: Stack) -> None:
         self._stack = stack
-        self._points: dict[Address, Point] = {}  # accumulated over all configurations
-        self._configured: dict[Address, Point] = {}  # in the current configuration
+        # Accumulated over all configurations, because an address can outlive its configuration.
+        self._points: dict[Address, Point] = {}  # the data point for which an address counts now
         self._places: dict[Point, set[Address]] = {}  # current and former addresses
+        # Only the current configuration; `adopt` rebuilds these.
+        self._configured: dict[Address, Point] = {}
+        self._addresses: dict[Point, list[Address]] = {}
+        self._interfaces: dict[str, set[str]] = {}  # by system; the parent in place of a macvlan
         self.adopt(config)
 
     def adopt(self, config: Config) -> None:
         """Index the addresses of a configuration; an assigned one keeps its data point for now."""
         self._configured = {}
-        self._addresses: dict[Point, list[Address]] = {}
-        self._interfaces: dict[str, set[str]] = {}
+        self._addresses = {}
+        self._interfaces = {}
         for point, configured in addresses_in(config):
             system, datum = point
             virtual_mac = config.systems[system].points[datum].config.get("virtual_mac")
             macvlan = macvlan_of(configured.interface, virtual_mac)
             address = configured._replace(interface=macvlan.name) if macvlan else configured
             first_point = self._configured.setdefault(address, point)
-            if first_point == point:
+            if first_point == point:  # an address that is listed twice counts for the first
                 if address not in self._stack:
                     self._points[address] = point
                 self._places.setdefault(point, set()).add(address)
                 self._addresses.setdefault(point, []).append(address)
                 self._interfaces.setdefault(system, set()).add(configured.interface)
-        if vips_of(config.systems.values()):
+        if vips_of(config.systems.values()):  # flip finds their interface by its subnets
             self._stack.configure(*SUBNETS)
 
     def expect(self, point: Point) -> None:

@@ -32,6 +32,9 @@ class VirtualReactor:
     sockets nor runs its timers; on resuming, it handles the whole backlog, with either timers or
     sockets first.
 
+    Methods that the agenda calls return False if they ran nothing, so that the event does not count
+    as a step of the simulation (`Agenda.step`).
+
     :ivar work: seconds that each callback takes before it has any effect. A value above `WORK`
         models a slow process, whose callbacks queue behind one another.
     :ivar at_end: callbacks to run when the process dies.
@@ -51,7 +54,7 @@ class VirtualReactor:
         # A heap of (time, sequence number, call). A call that was moved to an earlier time has a
         # second, stale entry; `_next_timer` discards those.
         self._timers: list[tuple[float, int, DelayedCall]] = []
-        self._count = 0
+        self._count = 0  # the last sequence number
         self._inbox: deque[_Call] = deque()  # input that the process has not read yet
         self._round: deque[_Call] = deque()  # the rest of a slow process's current iteration
         self._busy_until: float | None = None  # when a slow process runs its next callback
@@ -69,6 +72,7 @@ class VirtualReactor:
     def callLater(
         self, delay: float, callable: Callable[..., Any], *args: object, **kw: object
     ) -> DelayedCall:
+        # Twisted calls `_ignore` on a cancellation, and `_push` on a move to an earlier time.
         call = DelayedCall(
             self.seconds() + delay, callable, args, kw, _ignore, self._push, self.seconds
         )
@@ -79,6 +83,7 @@ class VirtualReactor:
         return [call for _, _, call in self._timers if call.active()]
 
     def _push(self, call: DelayedCall) -> None:
+        """Add a timer to the heap, and plan again if it is now the earliest."""
         if self.dead:
             return
         self._count += 1
@@ -104,7 +109,7 @@ class VirtualReactor:
         if self.dead or len(self._inbox) >= BACKLOG:
             return False
         idle = not (self._working or self.frozen or self._round or self._inbox)
-        if not idle or self.work > WORK or not self._agenda.clear:
+        if not idle or self.work > WORK or not self._agenda.clear:  # it must wait its turn
             self.deliver(arrival)
             return False
         self._inbox.append(arrival)
@@ -160,7 +165,7 @@ class VirtualReactor:
                 self._count += 1
                 heapq.heappush(timers, (call.time, self._count, call))
             else:
-                heapq.heappop(timers)
+                heapq.heappop(timers)  # a stale entry, or a call that is over
         return None
 
     def iterate(self, *, sockets_first: bool = False) -> bool:
@@ -179,6 +184,7 @@ class VirtualReactor:
             self.plan()
 
     def _run_due(self) -> bool:
+        """Run the timers that are due; return whether there were any."""
         # Timers added during this iteration wait for the next one, after the sockets are read.
         due = self._next_timer()
         now = self.seconds() + RESOLUTION
@@ -201,7 +207,7 @@ class VirtualReactor:
     def _run(self, call: DelayedCall) -> None:
         # A timer must never see a time before its deadline, despite clock rounding.
         self._reading = max(self._reading, call.time)
-        call.called = 1
+        call.called = 1  # as Twisted's reactor does, so that `active` is false from now on
         call.func(*call.args, **call.kw)
         self._reading += WORK
 
@@ -217,7 +223,7 @@ class VirtualReactor:
 
     def _work_slowly(self, sockets_first: bool) -> bool:
         """Run one callback at a time, each `work` seconds after the previous one."""
-        if self._busy_until is None:
+        if self._busy_until is None:  # not yet working on a callback
             self._begin_round(sockets_first)
             if not self._round:
                 return False
@@ -244,7 +250,7 @@ class VirtualReactor:
     def _run_if_due(self, at: float, number: int, call: DelayedCall) -> None:
         # The timer may have been cancelled or rescheduled since the iteration began.
         if call.time == at and call.active():
-            if call.delayed_time:
+            if call.delayed_time:  # postponed; `_next_timer` moves it to its new time
                 heapq.heappush(self._timers, (at, number, call))
             else:
                 self._run(call)

@@ -41,9 +41,9 @@ class Rollout:
     ) -> None:
         self.base = base
         self.done = False
-        self._begun = False
-        self._superseded = False
-        self._accepted_by_any = False
+        self._begun = False  # no longer waits for the previous rollout
+        self._superseded = False  # a later rollout has taken over
+        self._accepted_by_any = False  # some machine has taken the file
         self._refused: set[str] = set()  # nodes whose rejection has been reported
         self._world = world
         self._former = former
@@ -54,6 +54,7 @@ class Rollout:
         """Start the rollout, waiting for the previous one if necessary."""
         former = self._former
         if former is not None and not former.done:
+            # `counts_otherwise` detects a change of the quorum, the servers or the lease voters.
             if not former._begun or counts_otherwise(former.base, self.base):
                 self._world.schedule(RETRY_INTERVAL, self.begin)
                 return
@@ -61,6 +62,10 @@ class Rollout:
         self._begun = True
         self._former = None
         self._stop_removed()
+
+    @property
+    def _is_over(self) -> bool:
+        return self.done or self._superseded
 
     def _stop_removed(self) -> None:
         """Stop the removed nodes, and continue once they have released their resources."""
@@ -100,19 +105,21 @@ class Rollout:
 
     def _offer(self, machine: Machine) -> None:
         """Try to give a machine the file, and retry until it has it or the rollout ends."""
-        if not (self.done or self._superseded) and all(map(self._has_file, self._members())):
+        if not self._is_over and all(map(self._has_file, self._members())):
             self._complete()  # this rollout reverts a change that no node had received
-        if self.done or self._superseded or self._has_file(machine):
+        if self._is_over or self._has_file(machine):
             return
         if machine.reactor is not None:
             machine.reactor.deliver(partial(self._try_reload, machine))
         elif self._accepted_by_any or all(member.node is None for member in self._members()):
-            self._give_file(machine)  # takes effect at the node's next start
+            # A stopped node cannot check the file, so it waits for a running one to accept it,
+            # if there is any. The file takes effect at its next start.
+            self._give_file(machine)
         if not self._has_file(machine):
             self._world.schedule(RETRY_INTERVAL, partial(self._offer, machine))
 
     def _try_reload(self, machine: Machine) -> None:
-        if self.done or self._superseded or self._has_file(machine):
+        if self._is_over or self._has_file(machine):
             return
         try:
             self._give_file(machine)
@@ -137,7 +144,7 @@ class Rollout:
         """Mark the rollout as complete and start the new nodes."""
         self.done = True
         for machine in [self._world.machines[id] for id in self.base.servers]:
-            if machine.retired:
+            if machine.retired:  # newly installed, or added again
                 machine.retired = False
                 self._give(machine.id, self.base)
                 machine.start()

@@ -51,7 +51,7 @@ def configured(description: Mapping[str, Any]) -> Config:
         path = Path(directory, "flip.json")
         path.write_text(json.dumps(description))
         first = next(iter(description["servers"]))
-        return from_document(path, read_document(path), first, {}, needs_socket=False)
+        return from_document(path, read_document(path), first, environ={}, needs_socket=False)
 
 
 def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:
@@ -73,6 +73,7 @@ def scaled(description: Mapping[str, Any], count: int) -> dict[str, Any]:
         model = models[(number - 1) % len(models)]
         systems = model.get("systems", model.get("system", []))
         overrides = {name: model[name] for name in ("config", "system_config") if name in model}
+        # The address is a placeholder, which `simulated` replaces.
         server = {"ip": "127.0.0.1", "port": port, "systems": [*systems]}
         servers[f"{prefix}{number}"] = server | overrides
     if count > len(models):

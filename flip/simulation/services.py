@@ -47,6 +47,7 @@ class SimulatedUnit:
     :ivar job: the verb of the queued or running job, whose results go to `waiting`.
     :ivar changes: counts its changes of state; a pending timer is void once this has changed.
     :ivar restart_delay: the `RestartSec=` of a unit with `Restart=always`; otherwise None.
+    :ivar restarts: how often systemd has restarted it automatically.
     :ivar result: how its last run ended, until systemd restarts it.
     """
 
@@ -99,10 +100,12 @@ class Services:
         self._clock = clock
         self._rng = rng
         self._changed = changed
-        self._slow_until = 0.0
-        self._callers: dict[str, tuple[HookCall | None, tuple[str, ...]]] = {}  # of each last job
+        self._slow_until = 0.0  # when the last slow job ends, on the machine's clock
+        # By unit: the `call` and the `stack` of the last `systemctl` that started or stopped it.
+        self._callers: dict[str, tuple[HookCall | None, tuple[str, ...]]] = {}
 
     def __getitem__(self, name: str) -> SimulatedUnit:
+        """Return a unit, which is created as inactive on first use."""
         if name not in self.units:
             self.units[name] = SimulatedUnit(name)
         return self.units[name]
@@ -140,6 +143,7 @@ class Services:
     ) -> None:
         """Run a command; `reply` may be called at once.
 
+        :param arguments: the verb, any options, "--" and the units; only one for a start or stop.
         :param call: the hook call that runs it, and `stack` its units; None for an operator.
         """
         verb = arguments[0]
@@ -194,7 +198,7 @@ class Services:
 
         def end() -> bool:
             if unit.changes != changes_at_start:
-                return False
+                return False  # a later change has voided this timer
             final_state = UnitState.ACTIVE if verb == "start" else UnitState.INACTIVE
             self.set(
                 unit,
@@ -202,8 +206,9 @@ class Services:
                 leftover=verb == "stop" and not good,
             )
             if unit.job == verb:
-                self._finish(unit, good=good or verb == "stop")  # as `systemctl stop` does
-            else:
+                # `systemctl stop` succeeds even if the unit ends up failed.
+                self._finish(unit, good=good or verb == "stop")
+            else:  # a different job has replaced this one, or there is none
                 self._proceed(unit)
             return True
 
@@ -225,7 +230,11 @@ class Services:
         *,
         leftover: bool = False,
     ) -> None:
-        """Change a unit's state, and notify the host."""
+        """Change a unit's state, and notify the host.
+
+        A start by a hook `call` assigns the unit to that call's data point, whose units are
+        `stack`. The unit stays assigned for as long as it runs.
+        """
         before = unit.point
         unit.state = state
         unit.leftover = leftover

@@ -47,6 +47,7 @@ class _Entry(NamedTuple):
     :ivar end: the end of its lifetime, on the machine's clock.
     :ivar marked: whether it carries the mark of an address that flip has added.
     :ivar anchor: the anchor address whose lifetime it shares, if any.
+    :ivar serving: see `Assigned.serving`; only `Stack.assign` can make it false.
     """
 
     end: float
@@ -86,7 +87,7 @@ class Stack:
         self.filtered: set[str] = set()
         self.requested: Callable[[str, bytes, bytes], None] | None = None
         self.token_heard: Callable[[str, str, bytes], None] | None = None
-        self._descriptors = 0
+        self._descriptors = 0  # the last key given out for `prolonged`
         self._agenda = agenda
         self._clock = clock
         self._number = number
@@ -94,7 +95,7 @@ class Stack:
         self._links: dict[str, Link] = {}
         self._entries: dict[Address, _Entry] = {}
         self._watchers: list[Watcher] = []
-        self._own: set[Address] = set()  # see `configure`
+        self._own: set[Address] = set()  # the host's own addresses; see `configure`
         hz = TICK_RATES[number % len(TICK_RATES)]
         self._lifetimes = {
             version: SimulatedLifetimes(agenda, clock, rng, self._lapse, hz) for version in (4, 6)
@@ -119,8 +120,10 @@ class Stack:
         if ip in self.filtered:
             return None
         for address in self._entries:
-            if address.ip != ip or link not in (None, parent_of(address.interface, self._links)):
+            if address.ip != ip:
                 continue
+            if link not in (None, parent_of(address.interface, self._links)):
+                continue  # it is on a different link, counting a macvlan as its parent
             if self.reachable(address) and not self._is_muted(address):
                 return self._links[address.interface].mac.hex(":")
         return None
@@ -161,8 +164,8 @@ class Stack:
         device = change.macvlan.parent if change.macvlan else address.interface
         if device not in self._links:
             return AddressError(f"({address}: no such device)", errno.ENODEV)
-        valid = self._seconds(change)
-        if valid is not None and valid < 1:
+        valid = self._lifetime(change)
+        if valid is not None and valid < 1:  # lifetimes are whole seconds
             return AddressError(f"({address}: its deadline has passed)", errno.ETIME)
         if change.macvlan is not None and address.interface not in self._links:
             self._create(change.macvlan)
@@ -170,25 +173,29 @@ class Stack:
         return None
 
     def _create(self, macvlan: Macvlan) -> None:
-        self._created += 1
+        index = self._new_index()
         parent = self._links[macvlan.parent]
         self.put_link(
-            parent._replace(
-                number=self._created + 1, name=macvlan.name, mac=macvlan.mac, lower=parent.number
-            )
+            parent._replace(number=index, name=macvlan.name, mac=macvlan.mac, lower=parent.number)
         )
+
+    def _new_index(self) -> int:
+        """Count a new interface and return its index; Linux reserves 1 for the loopback."""
+        self._created += 1
+        return self._created + 1
 
     def remove_empty_macvlans(self) -> None:
         """Remove the macvlans that have no address."""
-        for name in [name for name, link in self._links.items() if link.lower is not None]:
+        macvlans = [name for name, link in self._links.items() if link.lower is not None]
+        for name in macvlans:
             if not any(address.interface == name for address in self._entries):
                 self.pull_out(name)
 
     def _macvlans_on(self, parent: Link) -> list[str]:
         return [name for name, link in self._links.items() if link.lower == parent.number]
 
-    def _seconds(self, request: AddAddress) -> int | None:
-        """Return the requested lifetime, shortened if necessary to end by the deadline."""
+    def _lifetime(self, request: AddAddress) -> int | None:
+        """Return the requested lifetime, shortened to end by the deadline; None if permanent."""
         if request.by is None:
             return request.valid
         remaining = math.floor(request.by - self._clock.seconds())
@@ -199,13 +206,15 @@ class Stack:
         address = request.address
         existing = self._entries.get(address)
         end = math.inf if valid is None else self._clock.seconds() + valid
-        label = request.label if existing is None else existing.label
+        label = request.label if existing is None else existing.label  # a renewal keeps it
         anchor = None
-        if request.anchor and valid is not None and (address.version, address.prefix) == (4, 32):
+        can_share_lifetime = valid is not None and (address.version, address.prefix) == (4, 32)
+        if request.anchor and can_share_lifetime:
             anchor = address._replace(ip=request.anchor)
         entry = self._entries[address] = _Entry(end, label, marked=True, anchor=anchor)
         for watcher in list(self._watchers):
             watcher.assigned(address, self._as_assigned(entry))
+        # The lifetime is tracked for the anchor instead, if there is one; see `_lapse`.
         self._lifetimes[address.version].forget(address)
         self._lifetimes[address.version].begin(anchor or address, valid)
 
@@ -268,10 +277,11 @@ class Stack:
     def plug_in(self, name: str) -> None:
         """Create an interface; a re-created interface gets a new index."""
         if name not in self._links:
-            self._created += 1
+            index = self._new_index()
+            # A locally administered MAC: 02:00:00, the machine's number, and the interface's.
             mac = bytes((2, 0, 0, *self._number.to_bytes(2, "big"), self._created % 256))
-            self.put_link(Link(self._created + 1, name, mac, up=True, announces=name != "lo"))
-            self.configure()
+            self.put_link(Link(index, name, mac, up=True, announces=name != "lo"))
+            self.configure()  # restores the host's own addresses on it
 
     def lose_power(self) -> None:
         """Remove all addresses and macvlans except the host's own, as a power loss does."""

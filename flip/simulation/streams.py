@@ -30,6 +30,7 @@ from flip.simulation.network import Address, Network, Reactor
 RETRANSMISSION = 0.2  # seconds, as in Linux; doubles with each retry
 LONGEST_BACKOFF = 60.0  # seconds; the sender gives up once its backoff exceeds this
 SYN_RETRY = 1.0  # seconds until a SYN is retransmitted; doubles with each retry
+_CLIENT_PORT = 1  # any port will do, because streams are paired directly
 
 
 def _address(host: str, port: int) -> IPv4Address:
@@ -46,7 +47,7 @@ class Connector:
         self._reactor = reactor
         self._factory = factory
         self._target = target
-        self._over = False
+        self._over = False  # the attempt has succeeded or failed
         self._stream: Stream | None = None
         self._retries = 0
         self._timeout = reactor.callLater(timeout, self.fail, TimeoutError())
@@ -83,7 +84,7 @@ class Connector:
         stream.peer = peer
         peer.peer = stream
         listener.reactor.deliver(
-            lambda: peer.open(listener.factory.buildProtocol(_address(here, 1)))
+            lambda: peer.open(listener.factory.buildProtocol(_address(here, _CLIENT_PORT)))
         )
         reactor.deliver(partial(self.succeed, stream))
 
@@ -92,7 +93,7 @@ class Connector:
             self._stream = stream
             stream.open(self._factory.buildProtocol(_address(*self._target)))
         else:
-            stream.abortConnection()
+            stream.abortConnection()  # the attempt has already timed out or been stopped
 
     def fail(self, error: Exception) -> None:
         if self._finish():
@@ -123,7 +124,7 @@ class Stream:
     disconnecting = False
 
     def __init__(self, network: Network, reactor: Reactor, peer_address: str) -> None:
-        self.peer: Stream
+        self.peer: Stream  # the other end, which `Connector` sets once both exist
         self._network = network
         self._reactor = reactor
         self._peer_address = peer_address
@@ -137,6 +138,7 @@ class Stream:
         reactor.streams[self] = None
 
     def open(self, protocol: Any) -> None:
+        """Attach a protocol; None means that the factory has refused the connection."""
         if protocol is None:
             self.abortConnection()
             return
@@ -198,7 +200,10 @@ class Stream:
             self._transmit()
 
     def _transmit(self) -> None:
-        """Send everything that is queued, or retry later if the network drops it."""
+        """Send everything that is queued, or retry later if the network drops it.
+
+        After the last retry, the stream stays stalled without an error, and sends nothing more.
+        """
         network = self._network
         if network.carries(self._reactor.address, self._peer_address, self._largest):
             self._retries = 0
@@ -211,6 +216,7 @@ class Stream:
             self._retries += 1
 
     def _arrive(self, arrivals: list[Callable[[], None]]) -> None:
+        """Hand a batch to the peer's process, then send whatever has been queued since."""
         peer = self.peer
         if peer._reactor.dead:
             if not self._closed and not self._reactor.dead:

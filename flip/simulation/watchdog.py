@@ -62,7 +62,7 @@ class Watchdog:
 
     @property
     def shortest(self) -> int:
-        """The least timeout that the driver accepts, in seconds."""
+        """The least timeout that the driver publishes, in seconds; see also `hidden_shortest`."""
         return TIMEOUT if self.defect == "coarse" and self.timeout == TIMEOUT else 1
 
     def feed(self) -> None:
@@ -77,7 +77,7 @@ class Watchdog:
 
     def _expire(self, expiry: float) -> bool:
         if expiry != self.expiry:
-            return False
+            return False  # fed or disarmed since this timer was set
         self._reset()
         return True
 
@@ -120,7 +120,7 @@ class WatchdogHandle:
         device = self._device
         if device.holder is self:
             device.holder = device.expiry = None
-            if not disarm:
+            if not disarm:  # as in Linux, a plain close counts as a last keepalive
                 device.feed()
 
     def recorded(self) -> Arming | None:

@@ -56,7 +56,8 @@ class World(Environment[Machine]):
 
     :param description: the configuration file's JSON.
     :param files: further configuration files, by name, that may be applied later.
-    :ivar base: the newest configuration that any machine uses.
+    :ivar base: the newest configuration that any machine uses, as seen by an arbitrary one of
+        them; `configuration_of` gives a particular node's view of it.
     :ivar configurations: all configurations used so far, in order.
     """
 
@@ -75,7 +76,7 @@ class World(Environment[Machine]):
         self._files = files
         self._rollout: Rollout | None = None
         self._description = description
-        self._consensus = False
+        self._consensus = False  # true once `agree` has been called
         self._administrator: Administrator | None = None
         self.observers.reconfigured.append(self._reconfigured)
         for id in self.base.servers:
@@ -149,7 +150,7 @@ class World(Environment[Machine]):
         machine = self.machines[id] = self._machine(self.configuration_of(id, base))
         machine.hook_time = model.hook_time
         machine.uplink = model.uplink
-        machine.retired = True
+        machine.retired = True  # until the rollout or the administrator starts it
         for reconfigured in self.observers.reconfigured:
             reconfigured(machine)
 
@@ -163,7 +164,7 @@ class World(Environment[Machine]):
         """
         former = self._rollout.base if self._rollout is not None else self.base
         base = self.configure(self._files[file])
-        follow(former, base)
+        follow(former, base)  # only checks that the change needs no restart
         self._rollout = Rollout(self, base, self._rollout, self.install, self.offer)
         self._rollout.begin()
 
@@ -184,10 +185,14 @@ class World(Environment[Machine]):
             self.machines[id].file = description
 
     def store_first_revision(self, homes: Mapping[str, Mapping[str, str]]) -> None:
-        """Before any node starts, store a first revision with this placement on every disk."""
+        """Before any node starts, store a first revision with this placement on every disk.
+
+        :param homes: by system and data point, the ID of the default owner.
+        """
         self.agree(self._description)
         file = shared(self._description)
-        revision = first(file, {id: id for id in self.machines})
+        storage_identities = {id: id for id in self.machines}
+        revision = first(file, storage_identities)
         document = encode(
             structs.replace(
                 revision, homes={system: dict(owners) for system, owners in homes.items()}
@@ -225,7 +230,7 @@ class World(Environment[Machine]):
         """With consensus, keep `base` at the latest revision that any node runs."""
         config = machine.config
         if not self._consensus or machine.retired or config.joining:
-            return
+            return  # a retired or joining machine does not run the cluster's configuration
         latest = max(peer.config.revision for peer in self.machines.values())
         if config.revision == latest:
             self._set_base(config)
@@ -237,7 +242,7 @@ class World(Environment[Machine]):
         """
         network = self.network
         loss = network.loss
-        network.loss = 1.0
+        network.loss = 1.0  # the packets of the normal start must not arrive
         self.start()
         introduce(self.machines.values(), self.rng)
         network.loss = loss
@@ -247,12 +252,12 @@ class World(Environment[Machine]):
 
     def cut(self, sources: Iterable[str], targets: Iterable[str], *, one_way: bool = False) -> None:
         """Drop packets from `sources` to `targets`, and in reverse unless `one_way` is true."""
-        here = self.addresses(*sources)
-        there = self.addresses(*targets)
-        self.note(f"partition {here} {'->' if one_way else '<->'} {there}")
-        self.network.cut(here, there)
+        source_ips = self.addresses(*sources)
+        target_ips = self.addresses(*targets)
+        self.note(f"partition {source_ips} {'->' if one_way else '<->'} {target_ips}")
+        self.network.cut(source_ips, target_ips)
         if not one_way:
-            self.network.cut(there, here)
+            self.network.cut(target_ips, source_ips)
 
     def cut_all(self) -> None:
         """Isolate every machine from all others."""
@@ -261,12 +266,12 @@ class World(Environment[Machine]):
 
     def heal(self, sources: Iterable[str] = (), targets: Iterable[str] = ()) -> None:
         """Heal the partition between two groups, or all partitions by default."""
-        here = self.addresses(*sources)
-        there = self.addresses(*targets)
-        self.note(f"heal {here or 'everything'} {there}")
-        if here:
-            self.network.heal(here, there)
-            self.network.heal(there, here)
+        source_ips = self.addresses(*sources)
+        target_ips = self.addresses(*targets)
+        self.note(f"heal {source_ips or 'everything'} {target_ips}")
+        if source_ips:
+            self.network.heal(source_ips, target_ips)
+            self.network.heal(target_ips, source_ips)
         else:
             self.network.heal()
 
@@ -285,7 +290,8 @@ class World(Environment[Machine]):
         reached = any(self.network.mutual(here, witness) for witness in base.witness.addresses)
         # Counted without the production arithmetic, which the invariants check against this.
         half, odd = divmod(len(base.servers), 2)
-        if reached and not odd and half + 1 >= base.quorum:
+        witness_breaks_tie = reached and not odd and half + 1 >= base.quorum
+        if witness_breaks_tie:
             return half
         return max(base.quorum, half + 1)
 

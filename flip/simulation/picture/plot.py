@@ -13,8 +13,7 @@ from flip.simulation.report.series import Interval
 NAME = 12.0  # font size of a lane's name
 TICKS = 9  # maximum number of intervals on the axis
 STEPS = (1.0, 2.0, 5.0)  # ticks are one of these times a power of ten apart
-
-
+_ROUNDING = 1e-9  # keeps a tick at the very end of the axis despite a floating-point error
 LEAST = 3.0  # minimum height of a nonzero count, in pixels
 
 
@@ -58,7 +57,7 @@ class Plot:
         rough = self.end / TICKS
         power = 10.0 ** math.floor(math.log10(rough))
         step = next((power * part for part in STEPS if power * part >= rough), power * 10)
-        yield from (number * step for number in range(int(self.end / step + 1e-9) + 1))
+        yield from (number * step for number in range(int(self.end / step + _ROUNDING) + 1))
 
     def grid(self, top: float, bottom: float) -> None:
         """Draw a faint vertical line at each tick."""
@@ -93,7 +92,7 @@ def draw_area(
         if not count:
             continue
         level = bottom - max(height * count / most, LEAST)
-        x, width = plot.across(interval, 1)
+        x, width = plot.across(interval, least=1)
         hover = f"{count}, {interval.begin:.2f} s to {interval.end:.2f} s"
         plot.canvas.rect(x, level, width, bottom - level, hover, **attributes)
         if width > width_of(str(count), 10) + 6:
@@ -105,7 +104,7 @@ def draw_area(
 
 def _counts(intervals: Iterable[Interval], end: float) -> Iterator[tuple[Interval, int]]:
     """Split the time up to `end` into pieces, each with the number of intervals that cover it."""
-    edges: dict[float, int] = {0.0: 0, end: 0}
+    edges: dict[float, int] = {0.0: 0, end: 0}  # by time, the change in the count
     for interval in intervals:
         edges[interval.begin] = edges.get(interval.begin, 0) + 1
         edges[interval.end] = edges.get(interval.end, 0) - 1

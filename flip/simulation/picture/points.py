@@ -2,7 +2,8 @@
 
 Each row is a strip on the time axis, with a bar for each owner. A gap is an interval without a live
 owner; an overlap is one in which several machines serve the data point. If there are too many rows,
-only the number of affected data points is drawn.
+only the number of affected data points is drawn. A leftover is an overlap with a machine whose
+process has gone. Sizes are in pixels, and `y` is the top of a row.
 """
 
 from __future__ import annotations
@@ -24,6 +25,9 @@ BAR = 13.0  # height of an owner's bar; the leftover strip is drawn below it
 MOST_ROWS = 24  # above this many affected data points, only their counts are drawn
 BRIEF = 0.05  # seconds below which an overlap is not drawn
 COUNTED = 34.0  # height of an area chart of counts
+_BAR_TOP = 2  # below the top of a row
+_BASELINE = 12  # of a row's texts, below its top
+_FONT = 10  # font size of the labels in a row
 
 
 class _Overlap(NamedTuple):
@@ -39,11 +43,12 @@ def draw_points(plot: Plot, scene: Scene, y: float) -> float:
     data = scene.answers.data
     if not data:
         return y
-    affected = [point for point in data if _is_affected(point)]
-    quiet = [point for point in data if not _is_affected(point)]
-    if len(data) <= MOST_ROWS:
+    if len(data) <= MOST_ROWS:  # there is room to treat all as affected, with a row each
         affected = data
         quiet = []
+    else:
+        affected = [point for point in data if _is_affected(point)]
+        quiet = [point for point in data if not _is_affected(point)]
     if len(affected) > MOST_ROWS:
         plot.heading(y + 8, "Number of affected data points")
         return _draw_counts(plot, data, y + 14)
@@ -54,15 +59,18 @@ def draw_points(plot: Plot, scene: Scene, y: float) -> float:
         y += ROW
     if quiet:
         everything = f"all {len(quiet)}" if len(quiet) > 1 else "all"
-        plot.name(y + 12, quantity(len(quiet), "other") if affected else everything)
-        plot.canvas.rect(plot.left, y + 2, plot.right - plot.left, ROW - 4, fill="#d9e7ef", rx=1.5)
+        plot.name(y + _BASELINE, quantity(len(quiet), "other") if affected else everything)
+        plot.canvas.rect(
+            plot.left, y + _BAR_TOP, plot.right - plot.left, ROW - 4, fill="#d9e7ef", rx=1.5
+        )
         text = "one live owner each throughout, except during handovers"
-        plot.canvas.text(plot.left + 8, y + 12, text, 10, fill=FAINT)
+        plot.canvas.text(plot.left + 8, y + _BASELINE, text, _FONT, fill=FAINT)
         y += ROW
     return y + 4
 
 
 def _is_affected(point: Ownership) -> bool:
+    """Return whether a data point ends without an owner, or has a visible gap or overlap."""
     return bool(
         not (point.live_at_end or point.removed)
         or any(gap.length >= NOTABLE for gap in point.gaps + point.unanswered)
@@ -72,9 +80,9 @@ def _is_affected(point: Ownership) -> bool:
 
 def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     name = scene.name((point.system, point.datum))
-    plot.name(y + 12, name)
+    plot.name(y + _BASELINE, name)
     plot.canvas.rect(
-        plot.left, y + 2, plot.right - plot.left, BAR, fill="#ffffff", stroke="#dddddd"
+        plot.left, y + _BAR_TOP, plot.right - plot.left, BAR, fill="#ffffff", stroke="#dddddd"
     )
     overlaps = [overlap for overlap in _overlaps(point) if overlap.interval.length >= BRIEF]
     spans = scene.live_spans(point)
@@ -106,7 +114,7 @@ def _draw_owners(
         x, width = plot.across(interval)
         hover = f"{id} owns {name}, {interval.begin:.2f} s to {interval.end:.2f} s"
         shade = pale(fill) if id in original else fill
-        plot.canvas.rect(x, y + 2, width, BAR, hover, fill=shade)
+        plot.canvas.rect(x, y + _BAR_TOP, width, BAR, hover, fill=shade)
         if not is_shared:
             _label_first(plot, without(interval, covered), id, y, on(shade))
     if is_shared and spans:
@@ -119,19 +127,21 @@ def _label_gap(plot: Plot, gap: Interval, spans: Sequence[tuple[Interval, str]],
     """Draw the longest label that fits in a gap, or on the preceding owner's bar."""
     earlier = [(owned, owner) for owned, owner in spans if owned.end <= gap.begin + BRIEF]
     for text in (f"no owner {_seconds(gap)}", _seconds(gap)):
-        if _label(plot, gap, text, y, "#ffffff", PROBLEM):
+        if _label(plot, gap, text, y, fill="#ffffff", halo=PROBLEM):
             return
-        if earlier and _label_before(plot, gap, text, y, *max(earlier)):
-            return
+        if earlier:
+            last_owned, last_owner = max(earlier)
+            if _label_before(plot, gap, text, y, owned=last_owned, owner=last_owner):
+                return
 
 
 def _draw_overlap(plot: Plot, name: str, overlap: _Overlap, y: float) -> None:
     """Draw an overlap over the owner's bar, or a leftover as a thin strip below it."""
     interval, texture, text = overlap
-    x, width = plot.across(interval, 3)
+    x, width = plot.across(interval, least=3)
     hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
     is_leftover = texture == "leftover"
-    top = y + BAR + 2 if is_leftover else y + 2
+    top = y + BAR + _BAR_TOP if is_leftover else y + _BAR_TOP
     height = 4.0 if is_leftover else BAR
     plot.canvas.rect(
         x, top, width, height, hover, fill=f"url(#{texture})", stroke=INK, stroke_width=0.7
@@ -139,7 +149,7 @@ def _draw_overlap(plot: Plot, name: str, overlap: _Overlap, y: float) -> None:
     if is_leftover:
         return
     for label in (f"{text}, {_seconds(interval)}", text, "two"):
-        if _label(plot, interval, label, y, INK, "#ffffff"):
+        if _label(plot, interval, label, y, fill=INK, halo="#ffffff"):
             return
 
 
@@ -151,10 +161,10 @@ def _draw_gaps(plot: Plot, name: str, point: Ownership, y: float) -> None:
     ):
         for interval in intervals:
             hover = f"{name}: {text}, {interval.begin:.2f} s to {interval.end:.2f} s"
-            if interval.length < NOTABLE:
-                plot.canvas.rect(plot.x(interval.begin), y + 2, 1, BAR, hover, fill=INK)
+            if interval.length < NOTABLE:  # a handover, which gets only a thin line
+                plot.canvas.rect(plot.x(interval.begin), y + _BAR_TOP, 1, BAR, hover, fill=INK)
             else:
-                x, width = plot.across(interval, 3)
+                x, width = plot.across(interval, least=3)
                 plot.canvas.rect(x, y + 1, width, BAR + 2, hover, fill=fill)
 
 
@@ -176,9 +186,9 @@ def _seconds(interval: Interval) -> str:
 def _label(plot: Plot, interval: Interval, text: str, y: float, fill: str, halo: str) -> bool:
     """Draw a label inside an interval if it fits, and return whether it did."""
     x, width = plot.across(interval)
-    if width <= width_of(text, 10, bold=True) + 6:
+    if width <= width_of(text, _FONT, bold=True) + 6:
         return False
-    _write(plot, x + width / 2, text, y, "middle", fill, halo)
+    _write(plot, x + width / 2, text, y, anchor="middle", fill=fill, halo=halo)
     return True
 
 
@@ -187,16 +197,16 @@ def _label_before(
 ) -> bool:
     """Label a narrow gap on its left, after the owner's name; return whether the label fits."""
     end = plot.x(gap.begin) - 5
-    begin = plot.x(owned.begin) + width_of(owner, 10) + 12
-    if end - width_of(text, 10, bold=True) <= begin:
+    begin = plot.x(owned.begin) + width_of(owner, _FONT) + 12
+    if end - width_of(text, _FONT, bold=True) <= begin:
         return False
-    _write(plot, end, text, y, "end", PROBLEM_TEXT, "#ffffff")
+    _write(plot, end, text, y, anchor="end", fill=PROBLEM_TEXT, halo="#ffffff")
     return True
 
 
 def _write(plot: Plot, x: float, text: str, y: float, anchor: str, fill: str, halo: str) -> None:
     plot.canvas.text(
-        x, y + 12, text, 10, text_anchor=anchor, fill=fill,
+        x, y + _BASELINE, text, _FONT, text_anchor=anchor, fill=fill,
         font_weight="bold", paint_order="stroke", stroke=halo, stroke_width=3,
     )  # fmt: skip
 
@@ -205,8 +215,8 @@ def _label_first(plot: Plot, pieces: Sequence[Interval], text: str, y: float, fi
     """Draw a label in the first of `pieces` that is wide enough."""
     for piece in pieces:
         x, width = plot.across(piece)
-        if width > width_of(text, 10) + 10:
-            plot.canvas.text(x + 5, y + 12, text, 10, fill=fill)
+        if width > width_of(text, _FONT) + 10:
+            plot.canvas.text(x + 5, y + _BASELINE, text, _FONT, fill=fill)
             return
 
 
@@ -233,8 +243,10 @@ def _draw_counts(plot: Plot, data: Sequence[Ownership], y: float) -> float:
 
 
 def _gaps(point: Ownership, end: float) -> list[Interval]:
+    """Return the intervals without a live owner: the whole time, if it never had one."""
     return [Interval(point.added, end)] if point.placed is None else point.gaps
 
 
 def _unanswered(point: Ownership, end: float) -> list[Interval]:
+    """Return the intervals without an answer: the whole time, if it never had a live owner."""
     return [Interval(point.added, end)] if point.placed is None else point.unanswered

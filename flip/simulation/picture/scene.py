@@ -62,8 +62,9 @@ class Lane:
         states = [state for _, state in self.states]
         if states[:1] == ["stopped"]:  # the time before the first start
             states = states[1:]
+        last_interval, _ = self.states[-1]  # ends with the run
         ownership_changes = any(
-            bar.interval.begin > _STARTUP or bar.interval.end < self.states[-1][0].end
+            bar.interval.begin > _STARTUP or bar.interval.end < last_interval.end
             for row in self.rows
             for bar in row
         )
@@ -122,6 +123,7 @@ class Scene:
         return before or {id for _, id in sorted(spans)[:1]}
 
     def _states(self, id: str) -> Iterator[tuple[Interval, str]]:
+        """Return a lane's states: those of the process, but "cut" if it runs without quorum."""
         combined: Series[str] = Series("stopped")
         process = self.recording.process_states[id]
         sound = self.recording.sound
@@ -143,9 +145,13 @@ class Scene:
         for mark in self.recording.faults:
             if mark.began:
                 fault = read(mark.text)
+                # Without a recorded end, it lasts until the run ends, or is momentary.
                 end = ends.get(mark.text, self.end if fault.lasts else mark.at)
                 yield FaultSpan(
-                    Interval(mark.at, end), end == mark.at, fault.what, tuple(fault.named)
+                    Interval(mark.at, end),
+                    is_moment=end == mark.at,
+                    what=fault.what,
+                    named=tuple(fault.named),
                 )
 
 

@@ -11,6 +11,7 @@ import enum
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from heapq import merge
+from operator import attrgetter
 from typing import NamedTuple
 
 from flip.membership.roster import State
@@ -25,6 +26,11 @@ HOW = {
     ProcessState.FROZEN: "frozen",
     ProcessState.RUNNING: "cut off",
 }
+
+# The order in which simultaneous entries are replayed.
+_EXIT = 0
+_SOUND_CHANGE = 1
+_VIEW_CHANGE = 2
 
 
 class Opinion(enum.IntEnum):
@@ -55,6 +61,15 @@ def detect(recording: Recording) -> Detection:
     return Detection(replay.failures, replay.false_downs, replay.false_suspicions, replay.opinions)
 
 
+class _Entry(NamedTuple):
+    """One step of a replay: a process exit, the new set of sound nodes, or a view change."""
+
+    at: float
+    rank: int
+    exited: str = ""
+    change: frozenset[str] | View | None = None
+
+
 class _Replay:
     """The views of all nodes at one point in a replay, and the failures up to that point."""
 
@@ -65,28 +80,29 @@ class _Replay:
         self.opinions = {id: Series(Opinion.ALIVE) for id in recording.process_states}
         self._recording = recording
         self._sound: frozenset[str] = frozenset()
-        self._seen: defaultdict[str, dict[str, State]] = defaultdict(dict)  # by member, by node
+        self._seen: defaultdict[str, dict[str, State]] = defaultdict(dict)  # by member, by viewer
         self._ongoing: dict[str, NodeFailure] = {}  # the nodes that are not yet sound again
         self._returning: dict[str, NodeFailure] = {}  # sound, but not yet seen alive by all
 
     def run(self) -> None:
         """Replay process exits, changes of the sound nodes and view changes in time order."""
         recording = self._recording
-        # Entries are (time, rank among simultaneous entries, ID of an exited node, change).
-        ends = (
-            (at, 0, id, None)
+        exits = (
+            _Entry(at, _EXIT, exited=id)
             for id, series in recording.process_states.items()
             for at, state in series.changes
             if state is ProcessState.STOPPED
         )
-        sound_changes = ((at, 1, "", sound) for at, sound in recording.sound.changes)
-        views = ((view.at, 2, "", view) for view in recording.views)
-        entries = merge(sorted(ends), sound_changes, views, key=lambda entry: entry[:2])
-        for at, _, id, change in entries:
+        sound_changes = (
+            _Entry(at, _SOUND_CHANGE, change=sound) for at, sound in recording.sound.changes
+        )
+        views = (_Entry(view.at, _VIEW_CHANGE, change=view) for view in recording.views)
+        entries = merge(sorted(exits), sound_changes, views, key=attrgetter("at", "rank"))
+        for at, _, exited, change in entries:
             if isinstance(change, View):
                 self._see(change)
             elif change is None:
-                self._forget(id)
+                self._forget(exited)
             else:
                 self._set_sound(at, change)
 
@@ -96,6 +112,7 @@ class _Replay:
             seen.pop(id, None)
 
     def _set_sound(self, at: float, sound: frozenset[str]) -> None:
+        """Begin a failure for each node that has left `sound`, and end it for each that is back."""
         before = self._sound
         self._sound = sound
         for id in sorted(before - sound):
@@ -115,6 +132,7 @@ class _Replay:
             self._update(at, id)
 
     def _see(self, view: View) -> None:
+        """Record a view change, which is a false positive if it is against a sound peer."""
         self._seen[view.member][view.by] = view.after
         if view.by in self._sound and view.member in self._sound and view.by != view.member:
             if view.after is State.DOWN:

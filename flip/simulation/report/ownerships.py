@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
+from typing import NamedTuple
 
 from flip.allocation import plan
 from flip.allocation.topology import TOPOLOGIES
@@ -22,6 +23,11 @@ Planned = Mapping[Point, str]  # the expected owner of each data point
 _Events = list[tuple[float, str, bool]]  # time, machine, and whether it is live from then
 
 
+class _OwnerChange(NamedTuple):
+    at: float
+    owner: str
+
+
 class Ownerships:
     """An iterable of each data point's `Ownership`, computed from a recording."""
 
@@ -32,6 +38,7 @@ class Ownerships:
         for interval, ids in recording.sound.spans(recording.end):
             for id in ids:
                 self._sound[id].append(interval)
+        # By data point, then by machine; `Recording` defines the three.
         self._served = _by_point(recording.served)
         self._live = _by_point(recording.live)
         self._answering = _by_point(recording.answering)
@@ -100,7 +107,7 @@ class Ownerships:
         asked = self._recording.asked.get(point)
         for id, series in self._answering[point].items():
             times = series.when(True, self._end)
-            if single:
+            if single:  # only the machine that has announced it last receives the traffic
                 times = common(times, asked.when(id, self._end)) if asked is not None else []
             yield from times
 
@@ -111,13 +118,13 @@ class Ownerships:
         of eligible nodes.
         """
         owner: str | None = None
-        name = point[0]
-        changes = deque(self._changes(point))
+        name, _ = point
+        changes = deque(self._changes(point))  # consumed period by period
         for end, planned in self._plans(name):
             first_owner = owner
             moves = 0
-            while changes and changes[0][0] < end:
-                _, next_owner = changes.popleft()
+            while changes and changes[0].at < end:
+                next_owner = changes.popleft().owner
                 if owner is not None and owner != next_owner:
                     moves += 1
                 owner = next_owner
@@ -127,22 +134,22 @@ class Ownerships:
             necessary = 1 if must_move else 0
             answer.unnecessary += max(0, moves - necessary)
 
-    def _changes(self, point: Point) -> Iterator[tuple[float, str]]:
+    def _changes(self, point: Point) -> Iterator[_OwnerChange]:
         """Yield the time and ID whenever a machine becomes a data point's latest live owner."""
         events: _Events = sorted(
             (at, id, live)
             for id, series in self._live[point].items()
-            for at, live in series.changes[1:]
+            for at, live in series.changes[1:]  # without the initial value
         )
         owners: list[str] = []
         for at, id, live in events:
             if live:
                 owners.append(id)
-                yield at, id
+                yield _OwnerChange(at, id)
             else:
                 owners.remove(id)
                 if owners:
-                    yield at, owners[-1]
+                    yield _OwnerChange(at, owners[-1])
 
     @lru_cache(maxsize=64)  # noqa: B019 - needed only while the results are computed
     def _plans(self, name: str) -> list[tuple[float, Planned]]:

@@ -3,6 +3,10 @@
 A `Recording` observes a `World` while it runs, and stores what happens as lists of events and as
 `Series`, which are values over time. The other report modules and the picture read only the
 recording.
+
+Its public methods, apart from `finish` and `owners`, are the callbacks of `WorldObserver`. What is
+costly to derive (`sound`, `able` and `sharing`) is only marked as stale by them, and is computed
+once at the end of the step, in `stepped`.
 """
 
 from __future__ import annotations
@@ -223,21 +227,24 @@ class Recording(WorldObserver):
         self.sent: Counter[str] = Counter()
         self.sent_bytes: Counter[str] = Counter()
         self._world = world
-        self._owners: dict[Point, set[str]] = {}
+        # The inputs of `sharing`.
+        self._owners: dict[Point, set[str]] = {}  # the machines that serve each data point now
         self._shared: set[Point] = set()  # data points with several owners
         self._touched: set[Point] = set()  # data points whose owners changed in this step
-        # The machines and data points whose `alive` succeeded, until `down` or an exit.
+        # The input of `live`: the machines and data points whose `alive` has succeeded, until
+        # `down` starts or the process exits other than for a graceful restart.
         self._confirmed_live: set[tuple[str, Point]] = set()
-        # Like `_confirmed_live`, but an entry survives the exit of the process.
+        # The input of `answering`: the same, but an entry survives any exit of the process.
         self._activated: set[tuple[str, Point]] = set()
         self._by_hooks: set[str] = set()  # the systems without the address provider
         self._restarting: set[str] = set()  # the machines in a graceful restart
-        self._advertised: Counter[tuple[str, str]] = Counter()  # penalties by machine and system
-        self._roles: dict[tuple[str, str], ServiceRole] = {}  # by machine and system
+        # The values last recorded, with which a change is detected.
+        self._last_penalties: Counter[tuple[str, str]] = Counter()  # by machine and system
+        self._last_roles: dict[tuple[str, str], ServiceRole] = {}  # by machine and system
+        self._confirmed_down: Counter[str] = Counter()  # by machine: its peers confirmed down
         self._apply_config(world.base)
         # `Network.changes` when `sound` and `able` were last computed, or `_STALE`.
         self._evaluated_changes = _STALE
-        self._confirmed: Counter[str] = Counter()  # by machine: nodes confirmed down by an operator
         world.observe(self)
 
     @property
@@ -256,8 +263,8 @@ class Recording(WorldObserver):
         self._apply_config(self._world.base)
         self._evaluated_changes = _STALE
         if machine.id in self.process_states:
-            self.answers.append(Answer(self._world.now, machine.id, None))
-        else:
+            self.answers.append(Answer(self._world.now, machine.id, refusal=None))
+        else:  # a new machine
             self.process_states[machine.id] = Series(ProcessState.STOPPED)
             self.has_quorum[machine.id] = Series(False)
 
@@ -298,16 +305,17 @@ class Recording(WorldObserver):
             just_started = process_states.now is ProcessState.STOPPED
             if just_started:
                 node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
-            if machine.leaving and node.restart.deadline:
+            restarts_gracefully = machine.leaving and node.restart.deadline
+            if restarts_gracefully:
                 self._restarting.add(machine.id)
-        elif machine.id in self._restarting:
+        elif machine.id in self._restarting:  # this is the exit of that restart
             self._restarting.remove(machine.id)
             self.restarts.add((now, machine.id))
         process_states.set(now, _process_state(machine))
         if node is None and (now, machine.id) not in self.restarts:
             for id, point in list(self._confirmed_live):
                 if id == machine.id:  # the next process must confirm the resource again
-                    self._set_confirmed_live(machine, point, False)
+                    self._set_confirmed_live(machine, point, confirmed_live=False)
         self._record_quorum(machine)
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
@@ -315,13 +323,13 @@ class Recording(WorldObserver):
             return
         for system in machine.config.me.systems:
             penalty = advertised_penalty(machine, system)
-            if penalty != self._advertised[machine.id, system]:
-                self._advertised[machine.id, system] = penalty
+            if penalty != self._last_penalties[machine.id, system]:
+                self._last_penalties[machine.id, system] = penalty
                 self.penalties.append(PenaltyChange(self._world.now, machine.id, system, penalty))
                 self._evaluated_changes = _STALE
             role = role_report(machine.beliefs.record, system).role
-            if role not in (ServiceRole.UNKNOWN, self._roles.get((machine.id, system))):
-                self._roles[machine.id, system] = role
+            if role not in (ServiceRole.UNKNOWN, self._last_roles.get((machine.id, system))):
+                self._last_roles[machine.id, system] = role
                 self.roles.append(RoleChange(self._world.now, machine.id, system, role))
 
     def _record_quorum(self, machine: Machine) -> None:
@@ -331,36 +339,38 @@ class Recording(WorldObserver):
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         self.views.append(View(self._world.now, machine.id, member, before, after))
         confirmed = len(machine.beliefs.confirmed_down)
-        if confirmed != self._confirmed[machine.id]:
-            self._confirmed[machine.id] = confirmed
+        if confirmed != self._confirmed_down[machine.id]:
+            self._confirmed_down[machine.id] = confirmed
             self._evaluated_changes = _STALE
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         point = call.system, call.datum
-        self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, None))
+        self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, good=None))
         if call.event == "down":
             self._activated.discard((machine.id, point))
-            self._set_confirmed_live(machine, point, False)
+            self._set_confirmed_live(machine, point, confirmed_live=False)
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         point = call.system, call.datum
         self.hooks.append(HookChange(self._world.now, machine.id, call.event, point, good))
-        # Where hooks run beside the address provider, the VIPs follow a successful hook.
+        # Where a hook starts a service beside the address provider, the provider's own `alive`
+        # follows its success, and only that second call makes the data point live.
         beside_provider = call.system not in self._by_hooks and not call.hook.provided
         vips_follow = beside_provider and good
         if call.event == "alive" and not vips_follow:
             _set_membership(self._activated, (machine.id, point), good)
             self._set_confirmed_live(machine, point, good and machine.node is not None)
             if good and call.system in self._by_hooks:
-                self.announced(machine, point)
+                self.announced(machine, point)  # a hook is assumed to attract the traffic
 
     def announced(self, machine: Machine, point: Point) -> None:
         """Direct the data point's traffic to this machine; the latest announcement wins."""
         self.asked.setdefault(point, Series(None)).set(self._world.now, machine.id)
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        self._set(self.served, machine, point, serves)
-        if not serves and point[0] in self._by_hooks:
+        self._record_flag(self.served, machine, point, serves)
+        system, _ = point
+        if not serves and system in self._by_hooks:
             self._activated.discard((machine.id, point))
         self._update_live(machine, point)
         owners = self._owners.setdefault(point, set())
@@ -400,13 +410,14 @@ class Recording(WorldObserver):
     def _update_live(self, machine: Machine, point: Point) -> None:
         """Record whether a data point is now `live` and `answering` on a machine."""
         key = (machine.id, point)
-        is_there = point in machine.served and machine.whole(point)
-        self._set(self.live, machine, point, is_there and key in self._confirmed_live)
+        system, _ = point
+        is_whole = point in machine.served and machine.whole(point)
+        self._record_flag(self.live, machine, point, is_whole and key in self._confirmed_live)
         # The kernel responds on an address as soon as it is added.
-        is_activated = key in self._activated or point[0] not in self._by_hooks
-        self._set(self.answering, machine, point, is_there and is_activated)
+        is_activated = key in self._activated or system not in self._by_hooks
+        self._record_flag(self.answering, machine, point, is_whole and is_activated)
 
-    def _set(
+    def _record_flag(
         self,
         by_machine_and_point: dict[tuple[str, Point], Series[bool]],
         machine: Machine,
@@ -443,6 +454,7 @@ class Recording(WorldObserver):
         return sound
 
     def _find_able(self, name: str) -> frozenset[str]:
+        """Return a system's candidates among the sound nodes; `sound` must be up to date."""
         if name not in self.config.systems:
             return frozenset()
         servers = [id for id in self.config.servers_of(name) if id in self.sound.now]
@@ -462,7 +474,7 @@ class Recording(WorldObserver):
             elif point in self._shared:
                 self._shared.discard(point)
             else:
-                continue
+                continue  # it had no overlap before either, so it needs no series
             self.sharing.setdefault(point, Series(Sharing.NONE)).set(self._world.now, sharing)
         self._touched.clear()
 
@@ -471,9 +483,12 @@ class Recording(WorldObserver):
         if len(owners) < 2:
             return Sharing.NONE
         pairs = list(combinations(owners, 2))
-        if any(a.running and b.running and self._mutual(a, b) for a, b in pairs):
+        if any(
+            first.running and second.running and self._mutual(first, second)
+            for first, second in pairs
+        ):
             return Sharing.TOGETHER
-        if any(a.node is not None and b.node is not None for a, b in pairs):
+        if any(first.node is not None and second.node is not None for first, second in pairs):
             return Sharing.APART
         return Sharing.LEFTOVER
 

@@ -3,6 +3,8 @@
 Each event in a `Recording` becomes a sentence of subjects, a `Verb` and objects, such as "flip1
 holds 192.168.0.1". Events that are close in time are merged if they differ only in their subjects,
 and then if they differ only in their objects. Nothing is merged across the start or end of a fault.
+
+The first entry of a series' `changes` is its initial value, which is no event and is skipped.
 """
 
 from __future__ import annotations
@@ -110,6 +112,7 @@ UNITS = {
     UnitState.ACTIVE: Verb("has started {what}", "have started {what}"),
     UnitState.INACTIVE: Verb("has stopped {what}", "have stopped {what}"),
     UnitState.FAILED: Verb("has a failed unit: {what}", "have a failed unit: {what}", Tone.BAD),
+    # `UnitChange.state` is None for a hang.
     None: Verb("has a hung unit: {what}", "have a hung unit: {what}", Tone.BAD),
 }
 FAILS = {
@@ -171,14 +174,15 @@ class _Event:
 
 def timeline(recording: Recording) -> list[Line]:
     """Return the lines of a run's timeline, ordered by start time."""
-    starts = sorted(mark.at for mark in recording.faults)
+    fault_edges = sorted(mark.at for mark in recording.faults)  # their starts and their ends
     naming = _Naming(recording)
     events = []
-    for at, subject, verb, objects in sorted(
-        _events(recording, naming), key=lambda event: event[0]
-    ):
-        phase = sum(start <= at for start in starts)
-        events.append(_Event(at, at, phase, (subject,), verb, objects))
+    by_time = sorted(_events(recording, naming), key=lambda event: event[0])
+    for at, subject, verb, objects in by_time:
+        phase = sum(edge <= at for edge in fault_edges)
+        events.append(
+            _Event(begin=at, end=at, phase=phase, subjects=(subject,), verb=verb, objects=objects)
+        )
     events = _fold(events, lambda event: (event.verb, event.objects))
     events = _fold(events, lambda event: (event.verb, event.subjects))
     events = _fold_long(events)
@@ -188,6 +192,7 @@ def timeline(recording: Recording) -> list[Line]:
     lines += [
         Line(mark.at, mark.at, f"{mark.word} {mark.what}", Tone.FAULT) for mark in recording.faults
     ]
+    # A fault precedes the events at the same time, which it may have caused.
     return sorted(lines, key=lambda line: (line.begin, line.tone is not Tone.FAULT))
 
 
@@ -215,10 +220,10 @@ def _of_views(recording: Recording) -> Iterator[_RawEvent]:
 
 def _of_units_and_hooks(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for change in recording.units:
-        if change.state in UNITS:
+        if change.state in UNITS:  # not the transitional states
             yield change.at, change.id, UNITS[change.state], (change.unit,)
     for run in recording.hooks:
-        if run.good is False:
+        if run.good is False:  # None marks the start of a hook
             yield run.at, run.id, FAILS[run.event], (naming.point(run.point),)
 
 
@@ -282,9 +287,9 @@ def _lasting(views: Iterable[View]) -> Iterator[View]:
 
 
 def _of_processes(recording: Recording) -> Iterator[_RawEvent]:
+    yield from ((at, id, RESET, ()) for at, id in sorted(recording.resets))
     # An exit at one of these times is explained by the line of its fault or reset.
     killed = {mark.at for mark in recording.faults if mark.began}
-    yield from ((at, id, RESET, ()) for at, id in sorted(recording.resets))
     killed |= {at for at, _ in recording.resets}
     for id, series in recording.process_states.items():
         before = ProcessState.STOPPED
@@ -343,13 +348,13 @@ class _Naming:
 
     def __init__(self, recording: Recording) -> None:
         self._servers = set(recording.process_states)
-        self._is_single = len({name for name, _ in recording.points}) == 1
+        self._has_one_system = len({name for name, _ in recording.points}) == 1
         self._points = set(map(self.point, recording.points))
 
     def point(self, point: Point) -> str:
         """Return a data point's name, prefixed with its system if there are several systems."""
         system, datum = point
-        return datum if self._is_single else f"{system} {datum}"
+        return datum if self._has_one_system else f"{system} {datum}"
 
     def sentence(self, event: _Event) -> str:
         """Return the text of an event."""
