@@ -166,7 +166,7 @@ class ScenarioRunner:
         runs_before = await self._quiet()
         dropped_before = self._dropped()
         self._cluster.partition()
-        seen = await self._hold(
+        seen = await self._verify_unmoved(
             scenario.PARTITIONED, scenario.PARTITION_TIME, "during the partition"
         )
         self._expect(scenario.PARTITIONED, seen)
@@ -175,7 +175,7 @@ class ScenarioRunner:
             raise DemoFailed(
                 f"A hook ran during the partition: {_describe_runs(runs[runs_before:])}."
             )
-        self._show(scenario.PARTITIONED, seen, None)
+        self._show(scenario.PARTITIONED, seen, seconds=None)
         self.result.datagrams_dropped = self._dropped() - dropped_before
         lost = quantity(self.result.datagrams_dropped, "datagram was", "datagrams were")
         self._reporter.remark(f"Nothing moved, no hook ran; {lost} dropped.")
@@ -192,7 +192,7 @@ class ScenarioRunner:
         self._cluster.heal()
         await self._await_ready()
         seconds = self._clock.seconds() - healed
-        seen = await self._hold(scenario.FLIP1_BACK, CALM, "after the partition healed")
+        seen = await self._verify_unmoved(scenario.FLIP1_BACK, CALM, "after the partition healed")
         self._expect(scenario.FLIP1_BACK, seen)
         new_runs = self._cluster.workspace.runs()[runs_before:]
         # An owner may repeat `alive` for what it holds. Any other hook run is a move.
@@ -222,15 +222,15 @@ class ScenarioRunner:
             " acquire them, they move immediately, without waiting for a timeout.",
         )
         for id in ("flip1", "flip", "flip2"):
-            began = self._cluster.workspace.runs()[-1].ended
+            last_hook_end = self._cluster.workspace.runs()[-1].ended
             took = await self._cluster.stop(id)
             self.result.stops[id] = round(took, 3)
             self._reporter.remark(f"{id} left within {took:.1f} s.")
             left = self._cluster.workspace.files(id)
             if left:
                 raise DemoFailed(f"{id} stopped, but did not release {words(left)}.")
-            self._report_handovers(began)
-            if id == "flip1":
+            self._report_handovers(last_hook_end)
+            if id == "flip1":  # the only stop after which a server remains to take over
                 files = self._cluster.workspace.files("flip")
                 if files != frozenset(scenario.DATA):
                     raise DemoFailed(f"flip1 left, but flip holds {words(files)}.")
@@ -284,7 +284,7 @@ class ScenarioRunner:
         is_cleanup = run.event == "down" and not held
         return f"{run.event} {run.datum}: done" + (" (startup cleanup)" if is_cleanup else "")
 
-    async def _hold(self, row: Row, seconds: float, phase: str) -> Observation:
+    async def _verify_unmoved(self, row: Row, seconds: float, phase: str) -> Observation:
         """Verify for `seconds` that every node holds exactly what `row` expects.
 
         :raises DemoFailed: a resource moved.
@@ -322,11 +322,12 @@ class ScenarioRunner:
         """Wait until all nodes are ready, verifying that no resource moves in the meantime."""
         began = self._clock.seconds()
         while True:
-            seen = await self._hold(scenario.FLIP1_BACK, 0, "while the nodes reconnected")
+            # With no duration, this checks one observation.
+            seen = await self._verify_unmoved(scenario.FLIP1_BACK, 0, "while the nodes reconnected")
             if not scenario.FLIP1_BACK.differences(seen):
                 return
             if self._clock.seconds() - began > ROW_LIMIT:
-                self._expect(scenario.FLIP1_BACK, seen)
+                self._expect(scenario.FLIP1_BACK, seen)  # raises, with the differences
             await deferLater(self._clock, POLL)
 
     def _expect(self, row: Row, seen: Observation) -> None:
@@ -342,6 +343,7 @@ class ScenarioRunner:
         self._reporter.row(shown, seen)
 
     def _report_handovers(self, since: int) -> None:
+        """Report the handovers after `since`, having verified that none had an overlap."""
         self._check_holders()
         for handoff in handoffs(self._cluster.workspace.runs(), since):
             self.result.handoffs.append(handoff._asdict())
