@@ -4,6 +4,8 @@ Many check scripts cause a failover by stopping keepalived, which has no effect 
 `script_review` first asks whether a pipeline `concerns` keepalived, and then for its `verb`. Both
 are heuristics. A *message* is an argument that is only logged or sent, such as "stopping
 keepalived"; messages are ignored.
+
+In the patterns, lookarounds before and after a name make it match only as a whole word.
 """
 
 from __future__ import annotations
@@ -15,14 +17,17 @@ from collections.abc import Container, Iterator, Sequence
 from flip.importer import shell
 from flip.importer.shell import SimpleCommand
 
-_VARIABLE = re.compile(r"\$\{?(\w+)")
-# keepalived's program, unit or PID file, or the parent process of a script.
+_VARIABLE = re.compile(r"\$\{?(\w+)")  # $NAME or ${NAME
+# keepalived's program, unit or PID file, or the parent process of a script. Examples:
+# keepalived.service, rckeepalived, ${UNIT:-keepalived}, the [k]eepalived of `ps | grep`, vrrp.pid
+# and $PPID. The directory in /etc/keepalived/check.sh does not match.
 _NAME = re.compile(
     r"(?:(?<![\w.-])|(?<=:-))(?:(?:rc)?\[?k\]?eepalived?(?:\.service|\.pid)?|vrrp\.pid)(?![\w/.-])"
     r"|\$\{?PPID"
 )
 _RELATED = re.compile(r"[\w-]*keepalived[\w@-]*")  # such as a container that is named after it
-_PATTERN = re.compile(r"[*^.]*\[?k\]?eep(?:al?i?v?)?(?:\.?[*+])?")  # the beginning of the name
+# The beginning of the name as a search pattern, such as keepal, ^keep or *keepaliv*.
+_NAME_PREFIX = re.compile(r"[*^.]*\[?k\]?eep(?:al?i?v?)?(?:\.?[*+])?")
 _SEARCHERS = re.compile(r"[efp]?grep|pkill|killall|systemctl")
 # Programs whose arguments with spaces are commands or patterns, not messages.
 _TAKES_COMMAND = re.compile(r"[efp]?grep|awk|pkill|eval|trap|flock|runuser|ssh|su|sudo")
@@ -33,23 +38,28 @@ _CONTROLLER = re.compile(
     r"(?<![\w-])(?:p?kill(?:all|proc)?|systemctl|(?:rc-)?service|init\.d|invoke-rc\.d|docker|podman"
     r"|supervisorctl|monit)(?![\w-])"
 )
-# A signal that does not end keepalived: one that only tests it or makes it print, or a reload.
-_SIGNAL = re.compile(
+# A signal that does not end keepalived, written as in -HUP, -s HUP or --signal=SIGHUP. The group
+# `tests` has those that only test it (0) or make it print (USR1 or 10, USR2 or 12, and
+# `$(keepalived --signum=DATA)`). The others, HUP or 1, reload it.
+_NONFATAL_SIGNAL = re.compile(
     r"(?<!\S)(?:-|-[sn] *|--signal[= ])(?:SIG)?(?:(?P<tests>0|1[02]|USR[12]|\$\(.*signum\S*)|1|HUP)"
     r"(?![\w-])"
 )
 _KILLS = re.compile(rf"(?<![\w-])(?:{'|'.join(_SIGNALLERS)})(?![\w-])")
+# The subcommands of service managers, such as try-restart, --start and force-stop; --now is that of
+# `systemctl disable --now`. The first verb that matches counts.
 _VERBS = {
     "restarts": re.compile(r"(?<![\w-])(?:try-|force-|cond)?re(?:start|load)(?!\w)"),
     "starts": re.compile(r"(?<![\w-])(?:--)?start(?![\w-])"),
     "stops": re.compile(r"(?<![\w-])(?:(?:--|force-|cond)?stop|--now)(?![\w-])"),
 }
-# A command that runs keepalived directly, and the options with which that exits at once.
+# A command that runs keepalived directly, such as `sudo /usr/sbin/keepalived -D`.
 _DAEMON = re.compile(r"(?:(?:sudo|nohup|exec) )*(?:\S*/s?bin/)?keepalived(?: -.*)?")
+# The options with which that command exits at once.
 _ONLY_PRINTS = re.compile(r" (?:-[tvh]|--(?:config-test|version|help|signum))")
 _SINKS = ("logger", "mail", "mailx", "curl", "tee")  # their arguments reach no other command
 _PRINTERS = ("echo", "printf")
-_RUN_INPUT = (*shell.SHELLS, "at", "batch", "xargs")  # they run what is piped to them
+_PIPE_RUNNERS = (*shell.SHELLS, "at", "batch", "xargs")  # they run what is piped to them
 
 
 def is_named(text: str) -> bool:
@@ -60,7 +70,7 @@ def is_named(text: str) -> bool:
 def concerns(commands: Sequence[SimpleCommand], variables: Container[str]) -> bool:
     """Return whether commands name keepalived, or search for the beginning of its name.
 
-    :param variables: those whose value came from such commands.
+    :param variables: the names of those whose value came from such commands. Using one counts too.
     """
     for command in commands:
         words = _without_messages(command)
@@ -70,8 +80,9 @@ def concerns(commands: Sequence[SimpleCommand], variables: Container[str]) -> bo
         text = " ".join(words)
         if is_named(text) or any(name in variables for name in _VARIABLE.findall(text)):
             return True
+        # The program is the first word, or the second after one such as sudo.
         searches = any(_SEARCHERS.fullmatch(os.path.basename(word)) for word in words[:2])
-        if searches and any(map(_PATTERN.fullmatch, words)):
+        if searches and any(map(_NAME_PREFIX.fullmatch, words)):
             return True
     return False
 
@@ -86,7 +97,7 @@ def verb(commands: Sequence[SimpleCommand], *, is_shell: bool = True) -> str | N
     """
     lines = [*_command_lines(commands, is_shell)]
     if kill := next(filter(_KILLS.search, lines), None):
-        signal = _SIGNAL.search(kill)
+        signal = _NONFATAL_SIGNAL.search(kill)
         if signal is None:
             return "stops"
         return "tests" if signal["tests"] else "restarts"
@@ -100,9 +111,11 @@ def verb(commands: Sequence[SimpleCommand], *, is_shell: bool = True) -> str | N
 
 def _command_lines(commands: Sequence[SimpleCommand], is_shell: bool) -> Iterator[str]:
     """Yield the commands as text, without the messages among their arguments."""
-    runs_input = any(command.name in _RUN_INPUT for command in commands)
+    runs_input = any(command.name in _PIPE_RUNNERS for command in commands)
     for command in commands:
         is_message = command.name in _SINKS or (command.name in _PRINTERS and not runs_input)
+        # The script of `sh -c` is skipped here because `script_effects` reads it as a source of its
+        # own.
         if is_message or command.name in shell.DECLARATIONS or shell.inline_script(command.words):
             continue
         line = " ".join(_without_messages(command))
@@ -111,7 +124,10 @@ def _command_lines(commands: Sequence[SimpleCommand], is_shell: bool) -> Iterato
 
 
 def _without_messages(command: SimpleCommand) -> list[str]:
-    """Return the words of a command, without those that are sentences for a person."""
+    """Return the words of a command, without those that are sentences for a person.
+
+    A word with a space is taken for one, unless it is a substitution or names a `_CONTROLLER`.
+    """
     if _TAKES_COMMAND.fullmatch(command.name):
         return [*command.words]
     return [

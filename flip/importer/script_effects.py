@@ -36,29 +36,37 @@ _READERS = re.compile(
     r"|false|for|[efp]?grep|head|hostname|let|local|logger|ls|nc|netstat|pidof|ping|printf|ps|read"
     r"|return|seq|set|shift|sleep|sort|ss|tail|test|tr|true|uniq|wc"
 )
+# Commands that are expected to fail as flip's user or in its sandbox.
 _PRIVILEGED = re.compile(
     r"chmod|chown|conntrackd|cp|crictl|docker|exportfs|halt|ifconfig|ifdown|ifup|ip6?tables|ipvsadm"
     r"|p?kill|killall|ln|mkdir|modprobe|u?mount|mv|nft|podman|poweroff|reboot|rm|runuser|shutdown"
     r"|su|sudo|supervisorctl|sysctl|tee|touch"
 )
+# The subcommands of systemctl, service and init scripts that only read.
 _QUERIES = frozenset(("is-active", "is-failed", "is-enabled", "status", "show"))
 _WRAPPERS = re.compile(
     rf"{'|'.join(shell.SHELLS)}|\.|source|exec|env|nohup|sudo|timeout|xargs|perl|python[0-9.]*"
 )
+# What may stand between a wrapper and its command: -n, the 5s of timeout, or the A=1 of env.
 _WRAPPER_OPTION = re.compile(r"-.*|[0-9.]+[smh]?|\w+=.*")
 _WRITABLE = ("/var/lib/flip/", "/run/flip/")  # in the sandbox
 _PRIVATE = ("/tmp/", "/var/tmp/")  # the sandbox has its own
+# A path in a home directory, such as /root/.my.cnf or ~/bin/check.
 _HOME = re.compile(r"(?<![\w/])(?:/root|/home|~|\$HOME|\$\{HOME\})/[\w./-]*")
+# An absolute path at the start of a word, or as in --file=/a, </a or @/a.
 _PATH = re.compile(r"(?<![^\s=<@])/[\w./@+-]+")
 _LOCAL_PROGRAMS = ("/usr/local/sbin", "/usr/local/bin")
 _PROCESS_OPTION = re.compile(r"-[A-Za-z]*p[A-Za-z]*|--pro(?:cess|gram)\w*")  # of ss and netstat
+# `ip addr` or `ip -4 route show dev eth0`, but not `ip addr add`.
 _IP_QUERY = re.compile(r"ip(?: -\S+)* \w+(?: (?:s|sh|show|l|ls|list|get)(?: .*)?)?")
 # Arguments with which a reader can change something after all.
 _ACTS = re.compile(
     r'awk .*(?:system *\(|\| *"|> *")'
     r"|curl.* (?:-[A-Za-z]*[XdFT]|--(?:request|data|form|json|upload))"
 )
+# `killall -0 nginx`, which only tests whether the process exists.
 _SIGNAL_0 = re.compile(r"p?kill(?:all)?(?: -q)? -(?:s ?)?0 ")
+# The path of a log, such as /var/log/check or check.log.
 _LOG = re.compile(r"(?:^|[/._-])logs?(?:$|[/._-])")
 _PROGRAM = re.compile(r"[\w./+-]+")  # other words may be data, such as a token in a request
 
@@ -195,7 +203,7 @@ class _Reader:
         words: Sequence[str],
         variables: dict[str, str],
     ) -> bool:
-        """Read the script that a command runs, and return whether it is accounted for."""
+        """Read the script that a command runs; return whether it is in `sources` or `unread`."""
         is_sourced = bool({".", "source"}.intersection(wrappers))
         inherited = variables if is_sourced else {**variables}
         if (script := shell.inline_script(words)) is not None:
@@ -223,7 +231,7 @@ class _Reader:
                 return self.read(path, read_text(path), variables)
             except ImportRefused:  # a binary
                 found.unknown.append(program)
-        elif caller.path is None:
+        elif caller.path is None:  # the configured command itself names the program
             found.unread.append(program)
         else:
             found.unknown.append(program if _PROGRAM.fullmatch(program) else caller.path)
@@ -254,9 +262,9 @@ def _without_account(words: list[str]) -> list[str]:
     if not words or os.path.basename(words[0]) not in ("sudo", "su", "runuser"):
         return words
     if os.path.basename(words[0]) != "sudo" and "-c" in words and "-u" not in words:
-        at = words.index("-c")
+        at = words.index("-c")  # `su USER -c SCRIPT` becomes `su -c SCRIPT`
         return [words[0], *words[at : at + 2]]
-    at = 1
+    at = 1  # skip the options, of which these four take a value
     while at < len(words) and words[at].startswith("-"):
         at += 2 if words[at] in ("-u", "-g", "--user", "--group") else 1
     return [words[0], *words[at:]]
@@ -324,7 +332,7 @@ def _file_problems(command: SimpleCommand) -> Iterator[str]:
     _, words = _unwrapped(command.words)
     name = os.path.basename(words[0]) if words else ""
     if name in ("echo", "printf", "logger") or shell.inline_script(words) is not None:
-        words = ()
+        words = ()  # the arguments are text, or a script that is read separately
     if home := _HOME.search(" ".join(words)):
         yield f"uses {home[0]}"
     named = [path for word in words[1:] for path in _PATH.findall(word)]

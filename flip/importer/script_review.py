@@ -44,13 +44,17 @@ _UNJUDGED = ReportNote(
 
 _NEAR = 20  # statements within which an exit belongs to a command
 _LONGEST_FUNCTION = 100  # statements that are searched for the use of an argument
+# A function's use of its arguments: $1, ${2}, $@ or $*.
 _PARAMETER = re.compile(r"\$\{?[1-9@*]")
 # Other ways to give a variable a value: `for NAME in`, `read NAME`, and `NAME =` outside a shell.
 _BINDING = re.compile(r"^for (\w+) in |(?<![\w-])read (?:-\w+ )*(\w+)|^(\w+) =")
+# `exit 1` or Python's `exit(1)`; the group is the status.
 _EXIT = r"exit[ (]+(-?[0-9]{1,18})"
 _EXITS = re.compile(rf"(?:sys\.)?{_EXIT}")
 _KEEPS_STATUS = re.compile(r"exit(?: \$\?)?")
+# `GUARD` with its status, or its equivalent in a different language.
 _GUARDED = re.compile(rf"FLIP_NODE.*{_EXIT}")
+# The start of a statement after which the next one does not run.
 _JUMPS = re.compile(r"(?:sys\.)?exit|return|break|continue|exec")
 
 
@@ -145,6 +149,7 @@ def _bound_to_keepalived(
 def guard_status(code: Sequence[Statement], at: int) -> int | None:
     """Return the status with which a script exits under flip just before a statement, or None."""
     before = [statement.text for statement in code[max(at - _NEAR, 0) : at] if statement.text]
+    # A guard is two statements: the test of FLIP_NODE, and the exit.
     return _status(_GUARDED.search(" ".join(before[-2:])))
 
 
@@ -160,7 +165,10 @@ def _verb(
     *,
     is_shell: bool = True,
 ) -> str | None:
-    """Return what a pipeline does to keepalived. A function is followed with its arguments."""
+    """Return what a pipeline does to keepalived. A function is followed with its arguments.
+
+    :param functions: the result of `_with_parameters` for each. Calls are followed one level deep.
+    """
     programs = [command for command in commands if command.name not in functions]
     calls = [command for command in commands if command.name in functions]
     verbs = []
@@ -168,10 +176,11 @@ def _verb(
         verbs.append(script_control.verb(programs, is_shell=is_shell))
     for call in calls:
         for pipeline in functions[call.name]:
-            verb = _verb([_called(command, call) for command in pipeline], variables, {})
+            verb = _verb([_called(command, call) for command in pipeline], variables, functions={})
             # If the arguments make no difference, the pipeline is a mention itself.
-            if verb and verb != _verb(pipeline, variables, {}):
+            if verb and verb != _verb(pipeline, variables, functions={}):
                 verbs.append(verb)
+    # Any verb that controls keepalived outranks "tests".
     for verb in verbs:
         if verb and verb != "tests":
             return verb
@@ -372,6 +381,7 @@ def _obstacles(mention: Mention, seen: set[Source | Compound]) -> Iterator[Obsta
     elif mention.verb not in ("stops", "restarts"):
         return
     elif mention.guard or (mention.fails and mention.verb == "stops"):
+        # The script fails here (a guard of 0 does not count); that status must also reach flip.
         for source, at in _ignoring_statements(mention.source, mention.at, seen):
             statement = source.statements[at]
             first_step = "remove the pipe or & and " if _forks(statement) else ""

@@ -143,20 +143,25 @@ def _key(*names: str) -> str:
 
 
 _COMMENT_LINE = re.compile(r"^[ \t]*(?:[#!]|//).*", re.MULTILINE)
-# The first match decides. Only keepalived's files can quote all the others, in scripts.
+# A pattern that is typical of each format. The first match decides, and keepalived comes first,
+# because the scripts in its files can quote any of the others.
 _SIGNATURES = (
     (
         FileFormat.KEEPALIVED,
+        # A top-level keyword or virtual_ipaddress, as a word of its own.
         r"(?<![^\s}=)])(?:global_defs|vrrp_(?:instance|script|sync_group)|virtual_server"
         r"|virtual_ipaddress|static_(?:ipaddress|routes))(?![^\s{])",
     ),
+    # `vips: [`, `chat:` or `"arp-cache":`
     (FileFormat.VIPPY, _key("vips") + r"\s{0,80}\[|" + _key("chat", "arp-cache")),
     (
         FileFormat.EARLY_FLIP,
         _key("gosip_port", "gosip_ip", "gossip_max", "max_pings")
+        # `"servers": [{"id"`, a list where today's format has an object.
         + r'|"servers"\s{0,80}:\s{0,80}\[\s{0,80}\{\s{0,80}"(?:id|ip)"'
         + r'|"(?:alive|down)"[^{}]{0,400}"new"\s{0,80}:',
     ),
+    # `"servers": {`
     (FileFormat.FLIP, r'"servers"\s{0,80}:\s{0,80}\{'),
     (FileFormat.UCARP, r"(?i:\bucarp(?:\b|_))|^(?:VIP_ADDRESS|BIND_INTERFACE)="),
     # nginx also has includes, and ends them with a semicolon.

@@ -18,6 +18,7 @@ HOME = "/etc/keepalived"
 MAX_ENTRIES = 10_000  # directory entries and brace alternatives, for all patterns together
 
 _EXECUTABLE = 0o111  # the bits of a mode
+# A path below /etc/keepalived or /usr/local/etc/keepalived.
 _IN_HOME = re.compile(rf"(?P<home>(?:/usr/local)?{HOME})/+(?P<rest>.*)")
 _INNERMOST_BRACES = re.compile(r"\{([^{}]*)\}")
 _WILDCARD = re.compile(r"[*?\[]")
@@ -129,6 +130,7 @@ class IncludeFinder:
             with os.scandir(directory or os.curdir) as entries:
                 for entry in entries:
                     self._count(location)
+                    # As in a shell, a wildcard does not match a leading dot.
                     if part.startswith(".") or not entry.name.startswith("."):
                         names.append(entry.name)
         except (FileNotFoundError, NotADirectoryError):
@@ -136,6 +138,7 @@ class IncludeFinder:
         except OSError as error:
             message = f"cannot search {directory}: {error.strerror}"
             raise ImportRefused.at(location, message) from None
+        # fnmatch knows only [!a] for a negated set, whereas glob(3) also knows [^a].
         return fnmatch.filter(names, part.replace("[^", "[!"))
 
     def _count(self, location: Location) -> None:

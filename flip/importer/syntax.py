@@ -16,7 +16,9 @@ from flip.importer.syntax_scripts import ScriptLine, split_script
 
 MAX_DIRECTIVES = 10_000
 
+# A brace, or the text up to the next one outside double quotes.
 _STATEMENT_OR_BRACE = re.compile(r'[{}]|(?:[^{}"]+|"[^"]*"?)+')
+# A quoted word in the first group, or a bare one in the second.
 _WORD = re.compile(rf'"([^"]*)"?|([^{BLANKS}"]+)')
 _ESCAPE = re.compile(r"\\.")
 
@@ -144,7 +146,9 @@ def _tree(preprocessor: Preprocessor) -> tuple[Directive, ...]:
                     location, f"exceeds the limit of {MAX_DIRECTIVES:,} directives; import less"
                 )
             words = tuple(quoted or bare for quoted, bare in _WORD.findall(text))
-            level.append(Directive(location, words, None, text, preprocessor.password_hash))
+            level.append(
+                Directive(location, words, text=text, password_hash=preprocessor.password_hash)
+            )
     if len(levels) > 1:
         owner = levels[-2][-1]
         raise ImportRefused.at(

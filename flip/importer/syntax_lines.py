@@ -43,22 +43,28 @@ MAX_OBSTACLES = 20  # that are reported
 MAX_ROUNDS = 10_000  # of one ~SEQ
 BLANKS = " \t\f\v"
 
+# A comment, which starts with # or !, or else an escape or quoted text, in which none can start.
 _COMMENT_OR_LITERAL = re.compile(r'\\.|"(?:\\.|[^"\\])*"?|[#!].*')
-# @NAME@ is a template's placeholder, not a host.
+# `@lb1 priority 150` or `@^lb1 priority 100`, but not @NAME@, which is a template's placeholder.
 _CONDITION = re.compile(
     r"@(?!\w+@(?![^ \t/]))(?P<negated>\^?)(?P<host>[^ \t@]*)(?:[ \t]+|$)(?P<rest>.*)"
 )
+# $VIP=192.0.2.1
 _DEFINITION = re.compile(rf"\$(?P<name>{NAME})=[ \t]*(?P<value>.*)")
+# ${VIP}; or $VIP before a blank, comma, ) or the end of the line; or ${_RANDOM 10 20}.
 _REFERENCE = re.compile(
     rf"\$(?:\{{(?P<braced>{NAME})\}}|(?P<bare>{NAME})(?![^ \t,)])"
     r"|\{_RANDOM +(?P<minimum>[0-9]+)(?: +[0-9]+)?\})"
 )
+# `include conf.d/*.conf`; the variant is the last letter of keywords such as `includer`.
 _INCLUDE = re.compile(r"include(?P<variant>[rmwba]?)[ \t]+(?P<pattern>.+)")
-
-_Lines = Iterator[tuple[Location, str]]
+# `~SEQ(N, 1, 3) 192.0.2.$N` or `~LST(DEV, eth0, eth1) $DEV`; ~SEQx counts in hexadecimal.
 _LOOP = re.compile(r"~(?P<kind>SEQx?|LST)[ \t]*\((?P<arguments>[^)]*)\)[ \t]*(?P<body>.*)")
+# 31, 0x1f or 037, with an optional sign.
 _INTEGER = re.compile(r"[-+]?(?:0[xX](?P<hex>[0-9a-fA-F]+)|(?P<octal>0[0-7]*)|[1-9][0-9]*)")
+# In `{A, B}, {1, 2}`, only the second comma.
 _COMMA_OUTSIDE_BRACES = re.compile(r",(?![^{}]*\})")
+_LOOP_PREFIX_LENGTH = len("~SEQ")  # of each key of `_USAGE`
 _USAGE = {
     "~SEQ": "~SEQ(NAME, [START, [STEP,]] END) with integers, and a step that leads to the end",
     "~LST": "~LST(NAME, VALUE, ...) or ~LST({NAME, NAME}, {VALUE, VALUE}, ...)",
@@ -67,6 +73,8 @@ _BYTE_ORDER_MARK_NOTE = (
     "the import skips it, but if the host's own file has one, keepalived ignores the first line"
     " and the block that it opens"
 )
+
+_Lines = Iterator[tuple[Location, str]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +113,8 @@ def _strip_comment(line: str) -> str:
 class Preprocessor:
     """Turns a file into the lines that keepalived parses on one host.
 
+    The attributes fill while `lines` is consumed. Dictionaries of None serve as ordered sets.
+
     :ivar hosts: the IDs that conditions have named so far, in order of appearance.
     :ivar consumed: the lines that were resolved so far.
     :ivar files: the real paths of the files that were read so far.
@@ -121,9 +131,10 @@ class Preprocessor:
         self._path = path
         self._host = host
         self._finder = IncludeFinder(path)
+        # A name is in at most one of these two. keepalived predefines _HASH and _BANG.
         self._variables: dict[str, str] = {"_HASH": "#", "_BANG": "!"}
         self._macros: dict[str, list[tuple[Location, str]]] = {}
-        self._open_files: list[str] = []
+        self._open_files: list[str] = []  # the chain of includes that is being read
         self._size = 0  # bytes of all files so far
         self._steps = 0
         self._expanded = 0  # characters of all steps so far
@@ -133,7 +144,7 @@ class Preprocessor:
 
         :raises ImportRefused: a file is unreadable or has merge markers, or a limit is exceeded.
         """
-        return self._file(self._path, Location(self._path), 0)
+        return self._file(self._path, Location(self._path), depth=0)
 
     def _file(self, path: str, included_at: Location, depth: int) -> _Lines:
         """Yield the lines of the main file or of an included one."""
@@ -150,6 +161,7 @@ class Preprocessor:
                 "include less",
             )
         refuse_merge_markers(text, path)
+        # The mark does no harm if the first line is empty or a comment.
         if _strip_comment(text.partition("\n")[0]) and has_byte_order_mark(path):
             self._assume(Location(path, 1), "byte order mark", _BYTE_ORDER_MARK_NOTE)
         self._open_files.append(identity)
@@ -168,6 +180,7 @@ class Preprocessor:
                 f"includes, loops and variables are nested more than {MAX_DEPTH} levels deep; "
                 "does a variable contain itself?",
             )
+        # Each round replaces one variable, whose value can make the line any of these forms.
         while True:
             self._step(location, text)
             if condition := _CONDITION.fullmatch(text):
@@ -187,6 +200,7 @@ class Preprocessor:
 
     def _resolved(self, location: Location, text: str, depth: int) -> _Lines:
         """Handle a line in which at most a multi-line variable is left to replace."""
+        # A macro is replaced only at the end of a line.
         final_reference = _REFERENCE.fullmatch(text, max(text.rfind("$"), 0))
         if final_reference:
             name = final_reference["braced"] or final_reference["bare"]
@@ -238,7 +252,8 @@ class Preprocessor:
             self._macros[name] = body
         else:
             self._macros.pop(name, None)
-            self._variables[name] = body[0][1] if body else ""
+            _, only_line = body[0] if body else (location, "")
+            self._variables[name] = only_line
 
     def _loop(self, location: Location, text: str, depth: int) -> _Lines:
         """Yield the lines of each round of a loop."""
@@ -255,10 +270,10 @@ class Preprocessor:
             for obstacle in error.obstacles:
                 self._refuse(location, obstacle.message)
             return
-        self._note(location, text[:4], "a loop, replaced by its lines")
+        self._note(location, text[:_LOOP_PREFIX_LENGTH], "a loop, replaced by its lines")
         for values in loop.rounds:
             self._variables.update(values)
-            yield from self._line(location, loop.body, iter(()), depth)
+            yield from self._line(location, loop.body, following=iter(()), depth=depth)
 
     def _substitute_first(self, location: Location, text: str) -> str | None:
         """Replace the first variable that has a one-line value, or return None if none has."""
@@ -276,11 +291,11 @@ class Preprocessor:
         if name == "_INSTANCE":
             if self._host is None:
                 self._refuse(location, "${_INSTANCE} is the name of the host; write that instead")
-            return self._host or "_"
+            return self._host or "_"  # after the refusal, any word lets reading continue
         if name == "_PWD":
             value = self._finder.directory_on_host(location.file)
         elif name == "_RANDOM":
-            value = reference["minimum"] or "0"
+            value = reference["minimum"] or "0"  # the lowest possible value
         else:
             return None
         self._assume(location, reference[0], f"assumed to be {value}")
@@ -362,7 +377,7 @@ class Repetition:
 
 def is_loop(text: str) -> bool:
     """Tell whether a line begins with `~SEQ` or `~LST`."""
-    return text[:4] in _USAGE
+    return text[:_LOOP_PREFIX_LENGTH] in _USAGE
 
 
 def parse_loop(text: str, location: Location, substitute: Callable[[str], str]) -> Repetition:
@@ -380,7 +395,8 @@ def parse_loop(text: str, location: Location, substitute: Callable[[str], str]) 
             form = "x" if match["kind"] == "SEQx" else "d"
             rounds = _sequence_rounds(name.strip(), substitute(bounds), form, location)
     if match is None or rounds is None:
-        raise ImportRefused.at(location, f"invalid {text[:4]}; write {_USAGE[text[:4]]}")
+        prefix = text[:_LOOP_PREFIX_LENGTH]
+        raise ImportRefused.at(location, f"invalid {prefix}; write {_USAGE[prefix]}")
     return Repetition(match["body"], rounds)
 
 
@@ -393,12 +409,13 @@ def _sequence_rounds(
     """
     match [_integer(bound.strip()) for bound in bounds.split(",")]:
         case [int(end)]:
+            # Count from 1 or -1 to the end; an end of 0 gives 1, 0.
             start = -1 if end < 0 else 1
             step = -1 if end < 1 else 1
         case [int(start), int(end)]:
             step = 1 if start <= end else -1
         case [int(start), int(step), int(end)] if step and (end - start) * step >= 0:
-            pass
+            pass  # the step leads to the end
         case _:
             return None
     if not re.fullmatch(NAME, name) or (form == "x" and min(start, end) < 0):
@@ -428,6 +445,7 @@ def _list_rounds(arguments: str) -> Iterable[dict[str, str]] | None:
         return None
     if any(len(row) > len(names) or re.search(r"[ \t{}]", "".join(row)) for row in rows):
         return None
+    # A short row leaves the remaining variables empty.
     return (dict.fromkeys(names, "") | dict(zip(names, row, strict=False)) for row in rows)
 
 

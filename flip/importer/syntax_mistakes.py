@@ -18,39 +18,50 @@ NAME = r"[A-Za-z_][A-Za-z0-9_]*"  # of a variable
 
 PASSWORD_SIZE = 8  # bytes of an auth_pass that keepalived uses
 
-_RENDER = "fill it in, or import the file that the daemon runs with"
+_FILL_IN_ADVICE = "fill it in, or import the file that the daemon runs with"
 
+# <<<<<<<, >>>>>>> or ||||||| at the start of a line.
 _MERGE_MARKER = re.compile(r"^(?:<{7}|>{7}|\|{7})(?: |$)", re.MULTILINE)
+# {{ vip }}, {% if master %} or <%= @vip %>. The end is optional, so that long tags match too.
 _TEMPLATE = re.compile(r"\{\{[^}]{0,80}\}{0,2}|\{%[^%]{0,80}(?:%\})?|<%[-= \t][^%]{0,80}(?:%>)?")
 _CONTAINER_TOOL = re.compile(r"\b(?:docker|podman|nerdctl|crictl|kubectl)\b")
+# The start of a tag that container tools take: {{.State}}, {{json .State}}, {{else}} or {{end}}.
 _GO_TEMPLATE = re.compile(r"\{\{-? ?(?:(?:\w+ )*\(?\.|end\b|else\b)")
 _AWK = re.compile(r"\b[gmn]?awk\b")
-# A variable with optional filters, as opposed to a statement of awk.
+# A variable with optional filters, such as {{ vip | ipaddr }}, as opposed to awk's {{print}}.
 _TEMPLATE_VALUE = re.compile(
     r"\{\{-? *(?!(?:print|printf|exit|next|getline)\b)[A-Za-z_.][\w.\[\]'\"]* *(?:\||-?\}\})"
 )
-_VARIABLE = re.compile(rf"\$\{{?({NAME})")
+_VARIABLE = re.compile(rf"\$\{{?({NAME})")  # $NAME or ${NAME
 # A word such as 10.0.0.x, XXX, <address>, %NAME%, @NAME@ or __NAME__.
 _PLACEHOLDER = re.compile(
-    r"(?<![^ \t\"])(?:"
+    r"(?<![^ \t\"])(?:"  # at the start of the text, or after a blank or quote
     r"(?=[0-9.]{0,12}[xX])[0-9xX]{1,4}(?:\.[0-9xX]{1,4}){3}|[xX]{3,}"
     r"|<[A-Za-z][^<>]{0,40}>|%+[A-Z_]+%+|@[A-Za-z]\w*@|__[A-Z][A-Z_]*__"
-    r")(?![^ \t\"/])"
+    r")(?![^ \t\"/])"  # at the end of the text, or before a blank, quote or prefix length
 )
+# A line such as `notify "/bin/tell $1"`; the groups are the keyword and the program.
 _SCRIPT = re.compile(rf"""(?<![^ \t{{}}])({SCRIPT_KEYWORD})[ \t]+["']?([^ \t"']*).*""")
+# The { of a block that continues on the same line, but not that of ${NAME}.
 _BLOCK_START = re.compile(r"(?<!\$)\{(?=[ \t])")
 _QUOTED = re.compile(r'"[^"]*"')
 # Characters outside ASCII that look like a blank, a quote, # or a brace, or are invisible.
 _LOOKALIKE = re.compile(r"[^\S \t\f\v]|[\u200b\ufeff\u2018\u2019\u201c\u201d\uff03\uff5b\uff5d]")
-# Their values are never imported, and may look like anything.
+# Keywords whose values are never imported, and may look like anything.
 _FREE_TEXT = re.compile(r"smtp_\w+|notification_email\w*|regex|path|digest")
-# A password ends with its line, or with the brace that closes a block. Scripts are left alone.
+# A password with its keyword. The first two alternatives have no groups: they only consume text in
+# which such a keyword means nothing. `(?<![^ \t{}])` is the start of a word.
 _PASSWORD = re.compile(
-    rf'"[^"]*"?|(?<![^ \t{{}}])(?:{SCRIPT_KEYWORD})[ \t](?:"[^"]*"?|[^{{}}"])*'
+    r'"[^"]*"?'  # quoted text
+    rf'|(?<![^ \t{{}}])(?:{SCRIPT_KEYWORD})[ \t](?:"[^"]*"?|[^{{}}"])*'  # a script's command
+    # auth_pass and misspellings such as Auth-Password, or `password` at the start of a directive.
     r"|(?P<keyword>(?<![^ \t{}])(?i:auth[_-]?pass(?:word)?)|(?:^|(?<=\{))[ \t]*password)(?![\w-])"
+    # The value ends with its line, or with a } that ends a word, and so closes a block.
     r'(?P<value>(?:"[^"]*"?|[^"}]|\}(?=[^ \t]))*)'
 )
+# `auth_pass "a b"` with the password in the first group, or `auth_pass ab` with it in the second.
 _AUTH_PASS = re.compile(r'(?<![^ \t{}])auth_pass[ \t]+(?:"([^"]*)|([^ \t"{}]+))')
+# The text between the unquoted braces of a value: `ab{cd` has the parts `ab` and `cd`.
 _PASSWORD_PART = re.compile(r'(?:"[^"]*"?|[^"{} \t])(?:"[^"]*"?|[^"{}])*')
 
 
@@ -100,7 +111,7 @@ def template_mistakes(text: str) -> Iterator[str]:
             continue
         may_be_awk_blocks = awk and awk.end() < tag.start() and tag[0].startswith("{{")
         if not may_be_awk_blocks or _TEMPLATE_VALUE.match(tag[0]):
-            yield f"{tag[0]} is an unfilled template; {_RENDER}"
+            yield f"{tag[0]} is an unfilled template; {_FILL_IN_ADVICE}"
 
 
 def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]:
@@ -113,7 +124,9 @@ def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]
     if lookalike := _LOOKALIKE.search(_QUOTED.sub("", text)):
         character = f"U+{ord(lookalike[0]):04X} {unicodedata.name(lookalike[0], '')}".strip()
         yield f"keepalived reads {character} as part of a word; retype the line in ASCII"
-    if text.endswith("\\") and text[:-1].rstrip()[-1:] not in ("", "{", "}"):
+    before_backslash = text.removesuffix("\\").rstrip()
+    ends_with_value = before_backslash != "" and not before_backslash.endswith(("{", "}"))
+    if text.endswith("\\") and ends_with_value:
         yield (
             "the line or its comment ends with a backslash, which keepalived appends to the last "
             "value; remove it, and write the directive on one line"
@@ -133,9 +146,9 @@ def _unfilled_values(text: str, is_defined: Callable[[str], bool]) -> Iterator[s
             continue
         for name in dict.fromkeys(_VARIABLE.findall(statement)):
             yield _variable_mistake(name, is_defined(name))
-        if keyword != "router_id":
+        if keyword != "router_id":  # its value may look like a placeholder
             for placeholder in _PLACEHOLDER.findall(statement):
-                yield f"{placeholder} is a placeholder; {_RENDER}"
+                yield f"{placeholder} is a placeholder; {_FILL_IN_ADVICE}"
 
 
 def _program_only(script: re.Match[str]) -> str:
@@ -144,7 +157,8 @@ def _program_only(script: re.Match[str]) -> str:
     A `${NAME}` outside double quotes is kept, because keepalived reads its braces as a block.
     """
     braced = re.findall(rf"\$\{{{NAME}", _QUOTED.sub("", script[0]))
-    return " ".join((script[1], script[2], *braced))
+    keyword, program = script.groups()
+    return " ".join((keyword, program, *braced))
 
 
 def _variable_mistake(name: str, defined: bool) -> str:
@@ -153,4 +167,4 @@ def _variable_mistake(name: str, defined: bool) -> str:
             f"keepalived does not replace ${name} here; write ${{{name}}}, "
             "and last in its line if the value has several lines"
         )
-    return f"${name} is not defined; {_RENDER}"
+    return f"${name} is not defined; {_FILL_IN_ADVICE}"

@@ -7,11 +7,12 @@ from dataclasses import dataclass
 
 from flip.importer.source import ImportRefused, Location
 
+# A pattern for the keywords whose value is a command.
 SCRIPT_KEYWORD = (
     r"script|(?:startup|shutdown|(?:vrrp_|lvs_)?notify_fifo)_script|misc_path|quorum_(?:up|down)"
     r"|notify(?:_(?:master|backup|fault|stop|deleted|master_rx_lower_pri|up|down))?"
 )
-# An escape sequence, or else a single character.
+# An escape sequence, such as \x41, \101, \cA or \n, or else a single character.
 _PIECE = re.compile(
     r"\\(?:x(?P<hex>[0-9a-fA-F]+)|(?P<octal>[0-7]{1,3})|c(?P<control>[!-~])|(?P<escaped>.))|.",
     re.DOTALL,
@@ -19,6 +20,7 @@ _PIECE = re.compile(
 _ESCAPES = dict(zip("abEfnrtv", "\a\b\x1b\f\n\r\t\v", strict=True))
 _BLANKS = " \t\f\n\r\v"
 _QUOTED_OR_ESCAPED = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*["]""")
+# An operator or a $ expansion anywhere; or an assignment, bracket or shell keyword at the start.
 _SHELL_SYNTAX = re.compile(
     r"[|&;<>`]|\$[\w({?]"
     r"|^\s*(?:\w+=|[({]|(?:if|for|while|until|case|exit|exec|cd|source|\.|!|\[\[)(?:\s|$))"
@@ -102,5 +104,5 @@ def _value(piece: re.Match[str]) -> bytes:
     if piece["octal"]:
         return bytes([int(piece["octal"], 8) & 0xFF])
     if piece["control"]:
-        return bytes([ord(piece["control"]) & 0x1F])
+        return bytes([ord(piece["control"]) & 0x1F])  # \cA is Ctrl-A, or 1
     return _ESCAPES.get(piece["escaped"], piece[0][-1]).encode(errors="surrogateescape")

@@ -32,6 +32,7 @@ _DEFAULTS = {"interval": 1, "stale": 3, "mature": 5}  # vippy's, in seconds
 _SHORTEST_DURATION = 100  # milliseconds
 _LONGEST_DURATION = 86_400_000  # milliseconds
 _SHORTEST_LEASE = 3000  # milliseconds
+# flip's level for each of vippy's severities, the most detailed first.
 _LOG_LEVELS = {
     "debug": "debug",
     "info": "info",
@@ -220,7 +221,7 @@ def _interfaces(files: Sequence[VippyFile]) -> dict[str, str]:
 def _systems(file: VippyFile, interfaces: Mapping[str, str]) -> dict[str, ImportedSystem]:
     """Return the shard system, if any, and a failover system for each group on several links."""
     systems = {}
-    spread = []
+    spread = []  # the data points of the shard system
     for number, group in enumerate(file.groups, 1):
         preferred = group.preferred if group.preferred in file.nodes else None
         by_interface: dict[str | None, list[VippyAddress]] = {}
@@ -252,7 +253,8 @@ def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) 
     config["kernel_lease"] = max(_SHORTEST_LEASE, math.ceil(stale / 1000) * 1000)
     data = [point.written() for point in points]
     settings = {"provider": "address", "type": type, "config": config, "data": data}
-    return ImportedSystem(settings, file.nodes, {(): comment}, origin=file.keys["vips"].location)
+    comments: dict[tuple[str, ...], str] = {(): comment}  # () is the path of the system itself
+    return ImportedSystem(settings, file.nodes, comments, origin=file.keys["vips"].location)
 
 
 def _milliseconds(file: VippyFile, key: str) -> int:
@@ -456,6 +458,7 @@ class _Reader:
     def _group(self, group: Located) -> VippyGroup | None:
         elements = group.value if isinstance(group.value, list) else []
         preferred = None
+        # A group may begin with the name of its preferred node.
         if elements and isinstance(elements[0].value, str):
             preferred = elements[0].value
             elements = elements[1:]

@@ -15,6 +15,8 @@ from flip.importer.syntax_mistakes import refuse_merge_markers, template_mistake
 MAX_VALUES = 50_000
 SECRET = "secret"  # the key whose value is neither examined nor kept
 
+# One token; the name of the group is its kind. Blanks and //, # and /* */ comments are ignored. A
+# quote or /* that is never closed becomes a symbol.
 _TOKEN = re.compile(
     r"""(?P<ignored>\s+|(?://|\#).*|/\*(?s:.*?)\*/)"""
     r"""|(?P<string>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')"""
@@ -22,6 +24,7 @@ _TOKEN = re.compile(
     r"|(?P<name>[A-Za-z_][\w-]*)"
     r"|(?P<symbol>/\*|.)"
 )
+# \u00e9, \xe9 or \n, each with a group for what follows the prefix.
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|x([0-9a-fA-F]{2})|(.))")
 _ESCAPES = dict(zip("bfnrtv0", "\b\f\n\r\t\v\0", strict=True))
 _CONSTANTS = {"true": True, "false": False, "null": None}
@@ -84,7 +87,7 @@ class _Parser:
         self._values = 0
 
     def document(self) -> Located:
-        value = self._value(self._next.location, 0)
+        value = self._value(self._next.location, depth=0)
         self._accept(";")
         if self._next.kind != "end":
             raise self._unexpected("the end of the file")
@@ -167,8 +170,9 @@ def _string(token: _Token) -> str:
     """Return the value of a string token. Refuse one that contains an unfilled template."""
 
     def unescaped(match: re.Match[str]) -> str:
-        digits = match[1] or match[2]
-        return chr(int(digits, 16)) if digits else _ESCAPES.get(match[3], match[3])
+        four_digits, two_digits, character = match.groups()
+        digits = four_digits or two_digits
+        return chr(int(digits, 16)) if digits else _ESCAPES.get(character, character)
 
     if mistake := next(template_mistakes(token.text), None):
         raise ImportRefused.at(token.location, mistake)

@@ -110,6 +110,7 @@ def _shared_values(
         by_node != shared and None in by_node.values() for by_node in values.values()
     )
     if not varying:
+        # A prefix length is better written with each address, as IP/PREFIX.
         return {} if needs_default or setting == "prefix" else shared
     conflict = needs_default or any(values[ip] != shared for ip in varying)
     if conflict and setting == "interface":
@@ -227,7 +228,10 @@ class _VipSubnets:
                 networks.setdefault(network, set()).add(vip.interface)
 
     def reaching(self, ip: str) -> set[str]:
-        """Return up to two interfaces per prefix length whose subnet contains an address."""
+        """Return up to two interfaces per prefix length whose subnet contains an address.
+
+        Two are enough, because the caller only asks whether there is exactly one.
+        """
         address = ip_address(ip)
         return {
             interface
@@ -248,4 +252,5 @@ def _device(ledger: Ledger, route: VirtualRoute, subnets: _VipSubnets) -> str:
             route.directive,
         )
         return ""
+    # If all addresses are on that interface, it is flip's default anyway.
     return "" if candidates == subnets.interfaces else f" dev {candidates.pop()}"

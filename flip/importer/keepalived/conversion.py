@@ -49,7 +49,10 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     """Convert the files for at least `count` nodes."""
     ledger = Ledger()
     on_node = options.here is not None
-    files = [reading.read(ledger, *parsed, on_node=on_node) for parsed in _parse(paths, count)]
+    files = [
+        reading.read(ledger, path, host, parsed, on_node=on_node)
+        for path, host, parsed in _parse(paths, count)
+    ]
     if not any(instance.addresses for file in files for instance in file.instances):
         ledger.stop_if_refused()
         raise ImportRefused(map(_nothing_to_import, files))
@@ -57,7 +60,8 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     groups = matching.systems(ledger, routers)
     nodes = Nodes(ledger, files, routers, options)
     ledger.stop_if_refused()
-    if files[0].host and len(nodes.addresses) > len(files):  # the unicast peers revealed more
+    # A file with @ lines is read once for each node, so start again if its peers revealed more.
+    if files[0].host and len(nodes.addresses) > len(files):
         return _convert(paths, options, len(nodes.addresses))
     conversion = Conversion("keepalived", nodes.addresses)
     elections = [instance.election for file in files for instance in file.instances]
@@ -166,7 +170,7 @@ def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:
 def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> int:
     """Match the failure detector to the fastest instance, and return the kernel lease in ms."""
     fastest = min(elections, key=lambda election: election.interval * election.missed)
-    silence = fastest.interval * fastest.missed
+    silence = fastest.interval * fastest.missed  # seconds after which a backup takes over
     wanted = {"gossip_interval": fastest.interval, "ping_timeout": silence / 2}
     timing = {name: max(round(wanted[name] * 1000), FASTEST_TIMING[name]) for name in wanted}
     if timing != DEFAULT_TIMING:
@@ -174,6 +178,7 @@ def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Elec
         conversion.comments["gossip_interval"] = f"From advert_int {fastest.interval:g}."
     interval = timing["gossip_interval"] / 1000
     timeout = timing["ping_timeout"] / 1000
+    # VRRP adds a skew of up to one interval, which depends on the priority.
     slowest = max(election.interval * (election.missed + 1) for election in elections)
     lease = max(SHORTEST_LEASE, math.ceil(2 * timeout))
     ledger.difference(
@@ -212,6 +217,7 @@ def _system(
     }
     system = ImportedSystem(settings, tuple(plan.everywhere), origin=plan.causes[0].location)
     places = " and ".join(dict.fromkeys(str(cause.location) for cause in plan.causes))
+    # A comment is keyed by the path of its setting; () is the system itself.
     system.comments[()] = f"From {plan.causes[0].keyword} at {places}."
     system.comments["order",] = _order_comment(plan, ranking)
     add_addresses(ledger, plan, system)

@@ -19,7 +19,9 @@ from flip.importer.syntax import Directive
 DEFAULT_ACCOUNT = "keepalived_script"
 LONGEST_INTERVAL = 40.95  # seconds that an advertisement of VRRP 3 can express
 
+# Five or six octets, and optionally a final colon.
 _MAC = re.compile(r"(?:[0-9a-fA-F]{1,2}:){4}[0-9a-fA-F]{1,2}(?::[0-9a-fA-F]{1,2})?:?")
+# The prefixes of VRRP's own MAC addresses, for IPv4 and IPv6.
 _RESERVED_MACS = ("00:00:5e:00:01:", "00:00:5e:00:02:")
 _ADDRESS_LISTS = ("virtual_ipaddress", "unicast_peer")
 _ADDRESS_SETTINGS = ("unicast_src_ip", "mcast_src_ip", "mcast_dst_ip")
@@ -72,7 +74,8 @@ def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
     try:
         entry = pwd.getpwnam(account)
     except (KeyError, ValueError):
-        return f"the account {account} does not exist" if user or secure else None
+        falls_back_to_root = not user and not secure
+        return None if falls_back_to_root else f"the account {account} does not exist"
     try:
         gid = grp.getgrnam(group).gr_gid if group else entry.pw_gid
     except (KeyError, ValueError):
@@ -90,7 +93,7 @@ def unknown_account(global_defs: Iterable[Directive]) -> str:
     for line in global_defs:
         if line.keyword == "script_user" and len(line.words) > 1:
             account = line.words[1]
-            if why_disabled("", account, secure=False):
+            if why_disabled(program="", user=account, secure=False):
                 return account
     return ""
 
@@ -101,6 +104,7 @@ def _is_unsafe(path: Path) -> bool:
         status = path.stat()
     except OSError:
         return False  # the import refuses a missing program
-    writable = status.st_mode & (stat.S_IWOTH | (stat.S_IWGRP if status.st_gid else 0))
+    non_root_write_bits = stat.S_IWOTH if status.st_gid == 0 else stat.S_IWOTH | stat.S_IWGRP
+    writable = status.st_mode & non_root_write_bits
     sticky = stat.S_ISDIR(status.st_mode) and status.st_mode & stat.S_ISVTX
-    return bool(status.st_uid or (writable and not sticky))
+    return status.st_uid != 0 or bool(writable and not sticky)

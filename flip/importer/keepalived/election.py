@@ -5,6 +5,9 @@ that priority. A node *preempts* if it takes the addresses from a working master
 prefers the node with the lowest sum of penalties, and among equals follows `order`. To find where
 the two rules disagree, `Ranking` tries each *case*, a combination of failed checks, on each pair of
 nodes.
+
+In a `SystemPlan`, `instances` has the nodes whose file was imported, and `assumed` those known only
+as their peers. A node has several instances in one system if they form a sync group.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from flip.importer.keepalived.matching import SystemPlan
 from flip.importer.keepalived.reading import DEFAULT_PRIORITY, OWNER, Instance
 from flip.importer.keepalived.trackers import Tracker
 
+# The topics of the differences in the report.
 AT_START = "owner at start"
 AFTER_CHECK = "owner after a failed check"
 AFTER_CRASH = "owner after a crash"
@@ -44,6 +48,7 @@ class Ranking:
         self._with_file = sorted(plan.instances, key=self._rank, reverse=True)  # the best first
         self._refuse_crossed_group()
         self.order = [*self._with_file, *plan.assumed]
+        # With only one file, the priorities of the peers are unknown, so guess from its own.
         if len(self._with_file) == 1 and plan.assumed:
             (node,) = self._with_file
             election = plan.instances[node][0].election
@@ -69,15 +74,17 @@ class Ranking:
         for ours, theirs in combinations(self._plan.instances.values(), 2):
             pairs = sorted(zip(ours, theirs, strict=True), key=_priority_gap)
             if _priority_gap(pairs[0]) < 0 < _priority_gap(pairs[-1]):
+                our_weakest, _ = pairs[0]
+                our_strongest, _ = pairs[-1]
                 subject = "which node has the higher priority, although they are in one sync group"
-                self._ledger.disagree(pairs[0][0].directive, pairs[-1][0].directive, subject)
+                self._ledger.disagree(our_weakest.directive, our_strongest.directive, subject)
 
     def failback(self) -> Any:
         """Return the `failback` setting, and predict where it differs from preemption."""
         plan = self._plan
         difference = self._ledger.difference
         delays = self._delays()
-        delay = delays[0]
+        delay = delays[0]  # flip has one setting, which follows the two preferred nodes
         if len({*delays}) > 1:
             difference(
                 AFTER_RETURN,
@@ -113,13 +120,17 @@ class Ranking:
         return {"after": round(delay * 1000)}
 
     def _delays(self) -> list[float | None]:
-        """Return the `_delay` of each pair of nodes, beginning with the two preferred ones."""
+        """Return the `_delay` of each pair of nodes, beginning with the two preferred ones.
+
+        A single node has no pair, and gets a delay of 0.
+        """
         return [self._delay(*pair) for pair in combinations(self.order, 2)] or [0]
 
     def _delay(self, better: str, worse: str) -> float | None:
         """Return the seconds until a node that returns preempts a worse one; None for never."""
         if better in self._with_file and worse in self._with_file:
             ours = self.priorities(better)
+            # Equal priorities do not preempt, except that `OWNER` always does.
             if min(ours) < OWNER and not _exceeds(ours, self.priorities(worse)):
                 return None
         return self._preempt_delay(better)
@@ -134,7 +145,10 @@ class Ranking:
         return None if None in delays else max(delay or 0 for delay in delays)
 
     def effective(self) -> list[str]:
-        """Return the checks whose weight can move the addresses, and predict the differences."""
+        """Return the checks whose weight can move the addresses, and predict the differences.
+
+        If priorities are unknown or there are too many cases, all checks are returned.
+        """
         names = [*self._weights]
         if not names:
             return []
@@ -157,7 +171,8 @@ class Ranking:
                 " are.",
                 names,
             )
-        waiting = [id for id in self._with_file if self._preempt_delay(id) != 0]
+        # The nodes that preempt late or never.
+        waiting = [node for node in self._with_file if self._preempt_delay(node) != 0]
         if names and waiting:
             self._report(
                 f"In flip, {' or '.join(waiting)} takes over at once from an owner with a higher"
@@ -169,12 +184,16 @@ class Ranking:
     def _report_mismatches(
         self, pairs: Sequence[_Pair], cases: Sequence[Failures], checks: Sequence[str]
     ) -> None:
-        """Give the simplest example for each weight that can lead to different owners."""
-        manual = self._delays()[0] is None
-        unexplained = {*self._weights}
+        """Give the simplest example for each weight that can lead to different owners.
+
+        :param checks: those that flip runs.
+        """
+        manual = self._delays()[0] is None  # `failback` then returns "manual"
+        unexplained = {*self._weights}  # the checks that no example has named yet
         # The examples in which the preferred node is the owner are simpler, so they come first.
         for preferred_owns, case, pair in product((True, False), cases, pairs):
-            failed = {*case[0], *case[1]}
+            failed_on_better, failed_on_worse = case
+            failed = {*failed_on_better, *failed_on_worse}
             owners = (pair.better,) if preferred_owns else self._other_owners(pair)
             for owner in owners:
                 if unexplained.isdisjoint(failed):
@@ -213,6 +232,7 @@ def _priority(instance: Instance, down: Sequence[Mapping[str, Any]]) -> int:
             if (tracker.name, tracker.check) not in listed:
                 trackers.append(tracker)
     for tracker in trackers:
+        # From the priority of a healthy node, a failure takes the weight, whatever its sign.
         priority += tracker.bonus
         if tracker.check in down:
             priority -= abs(tracker.weight)
@@ -228,13 +248,15 @@ def _exceeds(ours: Sequence[int], theirs: Sequence[int]) -> bool:
 
 
 def _priority_gap(pair: tuple[Instance, Instance]) -> int:
-    return pair[0].election.priority - pair[1].election.priority
+    """Return by how much the first instance's configured priority exceeds the second's."""
+    ours, theirs = pair
+    return ours.election.priority - theirs.election.priority
 
 
 def _failures(names: Sequence[str]) -> Iterator[Failures]:
     """Yield every combination of failed checks on two nodes, the simplest first."""
     subsets = [subset for size in range(len(names) + 1) for subset in combinations(names, size)]
-    yield from sorted(product(subsets, subsets), key=lambda case: len(case[0]) + len(case[1]))
+    yield from sorted(product(subsets, subsets), key=lambda case: sum(map(len, case)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,8 +277,9 @@ class _Pair:
         priorities = cache(ranking.priorities)
         leaders = dict[Failures, str | None]()
         for case in cases:
-            ours = priorities(better, case[0])
-            theirs = priorities(worse, case[1])
+            failed_on_better, failed_on_worse = case
+            ours = priorities(better, failed_on_better)
+            theirs = priorities(worse, failed_on_worse)
             if _exceeds(ours, theirs):
                 leaders[case] = better
             elif _exceeds(theirs, ours):
@@ -266,7 +289,10 @@ class _Pair:
         return cls(ranking, better, worse, leaders)
 
     def elected(self, case: Failures, owner: str | None) -> str | None:
-        """Return the master that follows `owner` in keepalived; None if timers decide."""
+        """Return the master that follows `owner` in keepalived; None if timers decide.
+
+        :param owner: the current master; None if that was a third node, which has failed.
+        """
         leader = self.leaders[case]
         preempts = leader is not None and self.ranking.preempts(leader)
         return leader if preempts or owner is None else owner
@@ -275,6 +301,7 @@ class _Pair:
         """Return whether a check can take the addresses from a lasting master in keepalived."""
         all_healthy: Failures = ((), ())
         masters = {self.elected(all_healthy, node) for node in (self.better, self.worse)}
+        # Compare the master in each case with that in the same case without this failure.
         return any(
             self.elected((ours, theirs), master)
             != self.elected((_without(name, ours), _without(name, theirs)), master)
@@ -295,6 +322,7 @@ class _Pair:
             self.ranking.penalties(node, [name for name in failed if name in checks])
             for node, failed in zip(nodes, case, strict=True)
         )
+        # flip's choice: the lower penalty; on a tie the order, unless failback is manual.
         stays = manual and owner == self.worse and worse_penalty == better_penalty
         chosen = self.worse if worse_penalty < better_penalty or stays else self.better
         elected = self.elected(case, owner)

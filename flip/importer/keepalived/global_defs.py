@@ -59,7 +59,7 @@ class GlobalDefs:
             if setting := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
                 self._lines[keyword] = setting
                 ledger.not_needed(setting, reason)
-        priority, line = block.number("vrrp_rt_priority", 1, 99)
+        priority, line = block.number("vrrp_rt_priority", least=1, most=99)
         self.realtime = int(priority or 0)
         if line:
             ledger.converted(line, '"realtime"')

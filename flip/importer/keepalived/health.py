@@ -36,6 +36,7 @@ _UNSUPPORTED_DELAY = (
     "flip delays only a link check that is the same on all nodes and is not reversed. To delay the"
     ' move back, set "failback": {"after": ...}.'
 )
+# For a link that is tested by a command: react to the first result, as a link check does.
 _LINK_TIMING = {"rise": 1, "fall": 1}
 
 
@@ -83,7 +84,7 @@ def _node_trackers(
     stopping = _stopping_scripts(plan.trackers(node))
     for entry in plan.trackers(node):
         tracker = entry
-        if entry.stops:
+        if entry.stops:  # use the strictest entry of this script, but report on this line
             tracker = replace(stopping[entry.name], directive=entry.directive)
         if tracker.check.get("link") in watched and not tracker.reverse:
             ledger.converted(tracker.directive, "flip watches the interfaces of the addresses")
@@ -220,6 +221,7 @@ def checks(
         check = {"name": name, **_probe(ledger, plan, trackers)}
         check |= _delays(ledger, plan, trackers, check)
         setting = _penalty_setting(_first_tracker(trackers))
+        # A weight that is not effective never moved the addresses in keepalived.
         if setting == "timeout_penalty" and name not in effective:
             check[setting] = 0  # a timeout moved nothing in keepalived
         elif setting:

@@ -19,6 +19,7 @@ from flip.importer.syntax import Directive
 
 MAX_OBSTACLES = 50  # after which reading stops
 
+# auth_pass or a misspelling of it, and all that follows.
 _PASSWORD = re.compile(r"(auth[_-]?pass).+", re.IGNORECASE | re.DOTALL)
 _NUMBER = re.compile(r"[-+]?[0-9]{1,10}(\.[0-9]{0,9})?")
 # Keywords that are also options of the entries of a list.
@@ -35,7 +36,8 @@ def quoted(word: str) -> str:
 class Ledger:
     """The entries, notes and obstacles of one import.
 
-    A directive that several hosts or instances share keeps its most significant outcome.
+    A directive that several hosts or instances share keeps its most significant outcome. A
+    converter can therefore enter "not needed" as a default, which a later "converted" replaces.
     """
 
     def __init__(self) -> None:
@@ -143,7 +145,7 @@ class Block:
         self._remaining = [*(directives or ())]
         self._sections = [section.block or () for section in sections] or [self.remaining]
         self._is_file = is_file
-        self._known_keywords: list[str] = []
+        self._known_keywords: list[str] = []  # all that readers have asked for, present or not
 
     @property
     def remaining(self) -> tuple[Directive, ...]:
@@ -206,7 +208,7 @@ class Block:
             else:
                 self._ledger.converted(listing, "see its entries")
             for entry in listing.block or ():
-                if self._is_setting(entry, 0, _OPTIONS.get(listing.keyword, ())):
+                if self._is_setting(entry, values=0, options=_OPTIONS.get(listing.keyword, ())):
                     yield entry
 
     def finish(self, vocabulary: Vocabulary) -> None:
@@ -215,7 +217,7 @@ class Block:
         for directive in self._remaining:
             if directive.keyword in vocabulary:
                 self._require_block(directive)
-                if directive.block is not None or self._is_setting(directive, 0):
+                if directive.block is not None or self._is_setting(directive, values=0):
                     self._ledger.skip(directive, *vocabulary[directive.keyword])
                 if directive.keyword in DIFFERENCES:
                     self._ledger.difference(*DIFFERENCES[directive.keyword], directive)
@@ -268,6 +270,7 @@ class Block:
     def _is_setting(self, directive: Directive, values: int, options: Container[str] = ()) -> bool:
         """Return whether a directive has the form of one setting; refuse it if not.
 
+        :param values: the least number of values that it needs.
         :param options: the keywords that belong on its line.
         """
         keyword, *words = directive.words

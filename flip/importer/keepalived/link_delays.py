@@ -8,6 +8,7 @@ from flip.importer.keepalived.ledger import Block, Ledger
 from flip.importer.syntax import Directive
 
 LONGEST = 255  # seconds
+_PRIORITY_STEPS = 256  # VRRP staggers takeovers by 1/256 of the interval for each priority
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +28,7 @@ class LinkDelay:
         :param missed: the number of missed advertisements after which a backup takes over.
         """
         limit = (missed - 1) * interval
-        shortened = max(limit - interval / 256, 0)
+        shortened = max(limit - interval / _PRIORITY_STEPS, 0)
         down = self.down if self.down < limit else shortened
         up = self.up if self.up < limit else shortened
         return replace(self, down=down, up=up)
@@ -37,11 +38,14 @@ def read(ledger: Ledger, top: Block) -> dict[str, LinkDelay]:
     """Take the delays, by interface. A missing up delay is 0, despite keepalived's manual."""
     delays = {}
     for entry in top.items("interface_up_down_delays"):
+        # Only a default: the ledger replaces it if a link check later converts the entry.
         ledger.not_needed(entry, "nothing tracks this interface")
+        interface, *values = entry.words  # INTERFACE DOWN [UP]
         seconds = [
-            ledger.number(entry, word, 0, LONGEST, whole=False) or 0 for word in entry.words[1:3]
+            ledger.number(entry, word, least=0, most=LONGEST, whole=False) or 0
+            for word in values[:2]
         ]
         if any(seconds):
             up = seconds[1] if len(seconds) > 1 else 0
-            delays[entry.keyword] = LinkDelay(entry, down=seconds[0], up=up)
+            delays[interface] = LinkDelay(entry, down=seconds[0], up=up)
     return delays

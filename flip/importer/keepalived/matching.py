@@ -52,7 +52,10 @@ class SystemPlan:
         return tuple((leader.group or leader).directive for leader in leaders)
 
     def owners(self, node: str) -> tuple[Instance | Group, ...]:
-        """Return a node's instances, followed by their sync group if they have one."""
+        """Return a node's instances, followed by their sync group if they have one.
+
+        These own trackers and notify scripts. The name does not refer to the owner of a VIP.
+        """
         instances = self.everywhere[node]
         group = instances[0].group
         return (*instances, group) if group else instances
@@ -80,8 +83,9 @@ class SystemPlan:
 def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
     """Match instances by their addresses and `virtual_router_id`; their names mean nothing."""
     matched: list[Router] = []
-    by_address: dict[str, Router] = {}
+    by_address: dict[str, Router] = {}  # by the keys of `_keys`
     for file in files:
+        # First, each instance joins the router with which it shares an address.
         unmatched = []
         for instance in file.instances:
             keys = _keys(instance)
@@ -96,6 +100,7 @@ def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
                 )
             else:
                 _add(ledger, by_address[shared], file, instance)
+        # Then, each of the others joins a router whose advertisements it receives, or is a new one.
         for router in unmatched:
             instance = router[file]
             counterparts = (
@@ -188,6 +193,7 @@ def _refuse_different_groups(ledger: Ledger, groups: Iterable[Sequence[Router]])
         for router in members:
             for file, instance in router.items():
                 system = system_of.setdefault(instance.group or instance, reference)
+                # It must be on the same nodes as the first router, and in its group on each.
                 moves_with_leader = router.keys() == leader.keys() and (
                     len(members) == 1 or _share_group(instance, leader[file])
                 )

@@ -37,7 +37,7 @@ class NetworkReader:
         :param strict: whether the instance is in strict mode.
         """
         ledger = self._ledger
-        router, line = block.number("virtual_router_id", 1, 255)
+        router, line = block.number("virtual_router_id", least=1, most=255)
         if line is None:
             ledger.refuse(instance.location, "this instance has no virtual_router_id; add it")
         else:
@@ -46,8 +46,8 @@ class NetworkReader:
         if named:
             ledger.converted(named, '"interface"')
         link = InstanceLink(
-            ledger.interface(named, named.words[1]) if named else "eth0",
-            int(router or 0),
+            interface=ledger.interface(named, named.words[1]) if named else "eth0",
+            router=int(router or 0),  # 0 only after a refusal
             ip_version=corrections.ip_version(instance.block or ()),
         )
         if interface is None:

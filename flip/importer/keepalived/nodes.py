@@ -21,6 +21,7 @@ from flip.plurals import quantity
 
 MAX_NODES = 16
 
+# A name that is usable as a node ID.
 _PLAIN_NAME = re.compile(r"\w[\w.-]{0,62}", re.ASCII)
 
 
@@ -80,7 +81,10 @@ class Nodes:
                 yield ip, line
 
     def _rank(self, router: Router) -> tuple[int, int, bool]:
-        """Prefer the router that matches the flags, then the most complete one, then IPv4."""
+        """Prefer the router that matches the flags, then the most complete one, then IPv4.
+
+        The lowest rank is the best.
+        """
         named = {ip for instance in router.values() for ip, _ in self._named(instance)}
         given = named.intersection(self.addresses.values())
         return -len(given), -len(named), any(":" in ip for ip in named)
@@ -90,9 +94,10 @@ class Nodes:
         file_ips: dict[NodeFile, str] = {}
         for file, instance in router.items():
             not_peers = [ip for ip in self._named_ips if ip not in instance.peers]
-            if instance.source and instance.source[0] in self._named_ips:
-                file_ips[file] = instance.source[0]
-            elif instance.peers and len(not_peers) == 1:
+            source_ip, _line = instance.source or ("", None)
+            if source_ip in self._named_ips:
+                file_ips[file] = source_ip
+            elif instance.peers and len(not_peers) == 1:  # the only node that is not its peer
                 file_ips[file] = not_peers[0]
         first: dict[str, NodeFile] = {}
         for file, ip in file_ips.items():
@@ -110,14 +115,15 @@ class Nodes:
         count = max(2, len(self._files), len(self._named_ips))
         if len(self._files) > 1 or not self._named_ips or self._file_ips:
             return count
-        # A file may list its own node among the peers. Only flags for all of them show that.
-        return (
-            count if {*self._named_ips} <= {*self.addresses.values()} else len(self._named_ips) + 1
-        )
+        # A single file names only peers, so its own node is one more. It may list that node among
+        # the peers, but only flags for all of them show that.
+        flags_name_all_peers = {*self._named_ips} <= {*self.addresses.values()}
+        return count if flags_name_all_peers else len(self._named_ips) + 1
 
     def _add_from_files(self) -> None:
         """Add the nodes that no flag names. Their ID is a name in their file, or their address."""
         names = [file.host or file.router_id for file in self._files]
+        # A name counts only if other files show that it differs between the nodes.
         ids = {
             self._file_ips[file]: name
             for file, name in zip(self._files, names, strict=True)

@@ -20,13 +20,14 @@ from flip.importer.script_effects import why_closed
 PROCESS_NAME = 15  # bytes that the kernel keeps
 SHELL = "/bin/sh"
 
+# </dev/tcp/HOST/PORT, with a group for each.
 _TCP = re.compile(r"<\s*/dev/tcp/([\w.-]+)/([0-9]{1,5})\s*")
 _REGEX_SYNTAX = re.compile(r"[][\\.^$*+?(){}|]")
-# Redirections at the end of a command that only discard its output.
+# Redirections at the end of a command that only discard its output, such as >/dev/null 2>&1.
 _SILENCED = re.compile(r"(?>(?:\s++[12&]?>\s*+(?:/dev/null|&[12]))+)\s*+$")
 # A command without variables, operators or escapes, which a shell only splits into words.
 _PLAIN_WORDS = re.compile(r"""(?>(?:[\w\s./:=@+,-]|'[^']*+'|"[^"$`\\]*+")+)""")
-# kill -0 $(cat /run/NAME.pid)
+# `kill -0 $(cat /run/NAME.pid)`, also with backquotes or `$(<...)`; the group is the file.
 _PID_FILE = re.compile(
     r"""\s*(?:/usr)?(?:/bin/)?kill\s+-(?:s\s*)?0\s+"?(?:\$\(|`)\s*(?:cat\s|<)\s*"""
     r"""((?:/var)?/run/[\w./@-]+)\s*[)`]"?\s*"""
@@ -51,8 +52,9 @@ def probe(argv: Sequence[str]) -> Equivalent:
     words = [*argv]
     if (script := shell.inline_script(argv)) is not None:
         if tcp := _TCP.fullmatch(script):
+            host, port = tcp.groups()
             return Equivalent(
-                {"tcp": f"{tcp[1]}:{tcp[2]}"},
+                {"tcp": f"{host}:{port}"},
                 "flip connects by itself. In keepalived, </dev/tcp works only where /bin/sh is"
                 " bash, and elsewhere always fails.",
             )
@@ -74,8 +76,10 @@ def _killall(arguments: Sequence[str]) -> Equivalent | None:
         pairs, names = getopt.gnu_getopt(words, "s:u:qverI", _KILLALL_OPTIONS)
     except getopt.GetoptError:
         return None
+    # The first letter identifies each option, whether it is short or long.
     options = {option.lstrip("-")[0].lower(): value for option, value in pairs}
-    # Shell syntax among the names makes killall fail; the report says so.
+    # Leave the command as it is if a name is empty, an option, or not ASCII. Shell syntax among the
+    # names makes killall fail; the report says so.
     unusual = any(not name.isascii() or re.match(r"$|-|[0-9]?[>&|;]", name) for name in names)
     if options.get("s") != "0" or not names or unusual:
         return None
@@ -115,7 +119,8 @@ def _pkill(arguments: Sequence[str]) -> Equivalent | None:
     words = [word for word in shlex.split(line) if word not in ("-e", "--echo")]
     match words:
         case ["-f" | "--full" as flag, pattern] if pattern[:1].isalnum():
-            # Two systems can run the same check at once, and must not find each other.
+            # Two systems can run the same check at once, and must not find each other. The pattern
+            # [n]ginx matches nginx, but not itself.
             words = [flag, f"[{pattern[0]}]{pattern[1:]}"]
     return Equivalent({"run": ["pgrep", *words]})
 

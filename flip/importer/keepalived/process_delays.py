@@ -25,6 +25,7 @@ def read(
     :param forbidden: whether the check passes only while the process is absent.
     """
     delays = _take(ledger, block)
+    # Only a quorum above 1 depends on a fork, so `fork_delay` has no effect otherwise.
     needs_fork = not forbidden and _has_quorum(block)
     if "fork_delay" in delays and not needs_fork:
         _, line = delays.pop("fork_delay")
@@ -39,6 +40,7 @@ def read(
     interval = max((math.ceil(delay / (MOST_POLLS - 1)) for delay, _ in delays.values()), default=1)
     timing = {"interval": interval * 1000, "timeout": POLL_TIMEOUT, "rise": 1, "fall": 1}
     for keyword, (delay, line) in delays.items():
+        # A forbidden process that exits, or a fork that completes the quorum, makes the check pass.
         setting = "rise" if forbidden or keyword == "fork_delay" else "fall"
         # The first poll can come right after the change, and the last must not come too early.
         timing[setting] = math.ceil(delay / interval) + 1
@@ -56,6 +58,7 @@ def _take(ledger: Ledger, block: Block) -> dict[str, tuple[float, Directive]]:
     both = ("fork_delay", "terminate_delay")
     delays = {}
     for line in block.settings("delay", *both):
+        # Only a default: the ledger replaces it if the line is converted later.
         ledger.not_needed(line, "it has no effect in keepalived")
         if seconds := ledger.number(line, line.words[1], 0, LONGEST, whole=False):
             keywords = both if line.keyword == "delay" else (line.keyword,)

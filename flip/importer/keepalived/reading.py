@@ -30,6 +30,7 @@ DEFAULT_PRIORITY = 100
 MISSED_ADVERTS = 3  # after which a backup takes over
 MAX_INSTANCES = 512  # of one node
 
+_DAY = 86400  # seconds
 _ON = ("on", "true", "yes")
 _OFF = ("off", "false", "no")
 _PREEMPTS_ANYWAY = (
@@ -160,6 +161,7 @@ class _NodeReader:
         self._ledger = ledger
         self._node = node
         self._routes = RouteReader(ledger)
+        # The scripts and processes so far, by the keyword that tracks them and their name.
         self._definitions: dict[tuple[str, str], Tracker] = {}
         self._defaults = defaults
         self._network = NetworkReader(ledger, defaults)
@@ -183,6 +185,8 @@ class _NodeReader:
                 self._definitions["track_process", process.name] = process
         delays = link_delays.read(self._ledger, top)
         top.finish(vocabulary.TOP)
+        # The order matters: the next two steps need the groups, and a script that they drop must
+        # not be shared.
         for group in groups:
             self._join(group)
         self._node.instances = [*map(self._without_ignored_weights, self._node.instances)]
@@ -225,12 +229,8 @@ class _NodeReader:
                 "vrrp_instance",
                 "vrrp_sync_group",
             )
-            if (
-                len(directive.words) < 2
-                or not directive.words[1]
-                or directive.block is None
-                or surplus
-            ):
+            has_name = len(directive.words) > 1 and directive.words[1] != ""
+            if not has_name or directive.block is None or surplus:
                 self._ledger.refuse(
                     directive.location, f"expected {directive.keyword} NAME {{ ... }}"
                 )
@@ -263,7 +263,12 @@ class _NodeReader:
             self._ledger.converted(flag, "the weights of the instances count")
         tracked = tuple(self._tracked(block))
         group = Group(
-            directive, directive.words[1], members, tracked, self._commands(block), bool(flag)
+            directive=directive,
+            name=directive.words[1],
+            members=members,
+            trackers=tracked,
+            commands=self._commands(block),
+            member_weights=bool(flag),
         )
         block.finish(vocabulary.GROUP)
         return group
@@ -380,6 +385,7 @@ class _NodeReader:
         group = self._network.multicast_group(block, link)
         if not peers:
             self._network.claim_router(directive, link, group)
+        # Without unicast peers, the nodes must also agree on the multicast group.
         election = replace(election, dialect=(*election.dialect, None if peers else group))
         listed = (
             *self._network.advertised(block, link),
@@ -410,17 +416,17 @@ class _NodeReader:
             tracked.append(trackers.link(link.interface, interface))
         tracked += _route_links(routes)
         instance = Instance(
-            directive,
-            directive.words[1],
-            link,
-            election,
-            source,
-            peers,
-            addresses,
-            routes,
-            self._announce(block),
-            tuple(tracked),
-            self._commands(block),
+            directive=directive,
+            name=directive.words[1],
+            link=link,
+            election=election,
+            source=source,
+            peers=peers,
+            addresses=addresses,
+            routes=routes,
+            announce=self._announce(block),
+            trackers=tuple(tracked),
+            commands=self._commands(block),
         )
         block.finish(vocabulary.INSTANCE)
         return instance
@@ -496,7 +502,8 @@ class _NodeReader:
     def _election(self, block: Block, strict: bool, version: int) -> Election:
         """Take the directives that decide when an instance becomes master."""
         auth_type, password = self._read_authentication(block)
-        priority, master = self._priority(block, strict, (version, auth_type) == (2, "AH"))
+        uses_ah = version == 2 and auth_type == "AH"
+        priority, master = self._priority(block, strict, uses_ah)
         interval = self._interval(block, version)
         missed = self._missed_adverts(block, strict)
         delay = self._delay(block, master, strict, priority)
@@ -532,7 +539,7 @@ class _NodeReader:
 
     def _interval(self, block: Block, version: int) -> float:
         """Take `advert_int`, and return the seconds that keepalived makes of it."""
-        given, line = block.number("advert_int", 0.01, 255, whole=False)
+        given, line = block.number("advert_int", least=0.01, most=255, whole=False)
         used = corrections.advert_interval(given or 1, version)
         if line:
             rounded = f"; VRRP {version} makes it {used:g} s" if used != given else ""
@@ -541,7 +548,7 @@ class _NodeReader:
 
     def _missed_adverts(self, block: Block, strict: bool) -> int:
         """Take `down_timer_adverts`, and return the number that keepalived uses."""
-        missed, line = self._inherited(block, "down_timer_adverts", 1, 100)
+        missed, line = self._inherited(block, "down_timer_adverts", least=1, most=100)
         if line and strict:
             self._ledger.not_needed(line, "keepalived ignores it in strict mode")
         elif line:
@@ -552,7 +559,7 @@ class _NodeReader:
         """Take the directives on preemption, and return the delay; None means never."""
         ledger = self._ledger
         never = self._never_preempts(block, master, priority)
-        delay, line = block.number("preempt_delay", 0, 1000, whole=False)
+        delay, line = block.number("preempt_delay", least=0, most=1000, whole=False)
         if line and master:
             ledger.unsupported(line, _PREEMPTS_ANYWAY)
         elif line and (never or strict):
@@ -602,8 +609,8 @@ class _NodeReader:
 
     def _announce(self, block: Block) -> dict[str, int]:
         """Take the `garp_master_*` directives, and return flip's `announce` setting."""
-        delay, delay_line = self._inherited(block, "garp_master_delay", 0, 86400)
-        refresh, refresh_line = self._inherited(block, "garp_master_refresh", 0, 86400)
+        delay, delay_line = self._inherited(block, "garp_master_delay", least=0, most=_DAY)
+        refresh, refresh_line = self._inherited(block, "garp_master_refresh", least=0, most=_DAY)
         for line in filter(None, (delay_line, refresh_line)):
             self._ledger.converted(line, '"announce"')
         announce = {}

@@ -20,6 +20,7 @@ _WITH_VALUE = ("dev", "label", "brd", "broadcast", "scope", "peer", "preferred_l
 _FLAGS = ("use_vmac", "no_track", "home", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin")
 # The options, with their values, that flip can omit without changing the address.
 _HARMLESS = {("scope", "global"), ("no_track", ""), ("preferred_lft", "forever")}
+_ADDRESS = ""  # the key of the address itself among the options of its line
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +98,7 @@ def _address(ledger: Ledger, entry: Directive, link: InstanceLink) -> VirtualAdd
     options = _options(ledger, entry)
     if options is None:
         return None
-    parsed = _host_address(ledger, entry, options.pop(""))
+    parsed = _host_address(ledger, entry, options.pop(_ADDRESS))
     if parsed is None:
         return None
     ip = ip_address(parsed.packed)
@@ -108,6 +109,8 @@ def _address(ledger: Ledger, entry: Directive, link: InstanceLink) -> VirtualAdd
     requests_mac = options.pop("use_vmac", None) is not None and device is not None
     if requests_mac:
         report_virtual_mac(ledger, entry)
+    # The instance's own macvlan gets the addresses of its interface and IP version. The others get
+    # a virtual MAC only through their own `use_vmac`, or through `use_vmac_addr`.
     is_primary = interface == link.interface and ip.version == link.ip_version
     if link.macvlan is not None and (is_primary or device == link.macvlan):
         mac = _virtual_mac(link, link.ip_version)
@@ -116,7 +119,15 @@ def _address(ledger: Ledger, entry: Directive, link: InstanceLink) -> VirtualAdd
     label = _take_label(options, link, interface) if ip.version == 4 else False
     _report_lost_options(ledger, entry, options)
     prefix = None if parsed.prefix == ip.max_prefixlen else parsed.prefix
-    return VirtualAddress(entry, str(ip), prefix, interface, label, mac, "no_track" not in options)
+    return VirtualAddress(
+        directive=entry,
+        ip=str(ip),
+        prefix=prefix,
+        interface=interface,
+        label=label,
+        virtual_mac=mac,
+        tracked="no_track" not in options,
+    )
 
 
 def _host_address(ledger: Ledger, entry: Directive, text: str) -> HostAddress | None:
@@ -162,7 +173,7 @@ def _report_lost_options(ledger: Ledger, entry: Directive, options: dict[str, st
 
 
 def _options(ledger: Ledger, entry: Directive) -> dict[str, str] | None:
-    """Split an address line into its options; the key "" holds the address."""
+    """Split an address line into its options; a flag has the value ""."""
     options: dict[str, str] = {}
     words = iter(entry.words)
     for word in words:
@@ -173,10 +184,10 @@ def _options(ledger: Ledger, entry: Directive) -> dict[str, str] | None:
                 return None
         elif word in _FLAGS:
             options[word] = ""
-        elif "" not in options:
-            options[""] = word
+        elif _ADDRESS not in options:
+            options[_ADDRESS] = word
         else:
             problem = f"{quoted(word)} is not an option of an address; write one address per line"
             ledger.refuse(entry.location, problem)
             return None
-    return {"": ""} | options
+    return {_ADDRESS: ""} | options

@@ -13,6 +13,7 @@ from itertools import pairwise
 
 from flip.config.sections.route_syntax import EVERYWHERE, FAMILIES, TYPES
 
+# The words that `ip` knows and keepalived does not.
 _UNKNOWN = {"routes": ("lookup", "universe"), "rules": ("pref", "unicast")}
 # The keywords whose numbers keepalived reads as C does. Its other numbers are decimal.
 _ANY_BASE = {
@@ -21,7 +22,9 @@ _ANY_BASE = {
 }
 _DECIMAL = ("metric", "priority", "preference", "mtu", "lock")
 _NAMING = ("dev", "iif", "oif", "table", "lookup")  # their values can be any word
+# A number with a leading 0, alone or on either side of the / of a mark and its mask.
 _OCTAL = re.compile(r"(?<![^/])0[0-7]+(?![^/])")
+# 192.0.2.0/255.255.255.0; the group is the address.
 _DOTTED_MASK = re.compile(r"([0-9.]+)/[0-9]+\.[0-9.]+")
 
 

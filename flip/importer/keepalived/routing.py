@@ -21,10 +21,12 @@ from flip.importer.syntax import Directive
 FIRST_PRIORITY = 16384  # keepalived numbers the rules without one downwards, in each IP version
 IPV6_METRIC = 1024  # Linux gives it to keepalived's IPv6 routes; flip's default is 1
 
+# The words that are dropped, because flip's syntax lacks them.
 _ONLY_FOR_KEEPALIVED = {
     "routes": ("no_track", "protocol", "prepend"),
     "rules": ("no_track", "protocol"),
 }
+# With these, keepalived's route does not override an equal one of the host.
 _YIELDING = ("add", "append")
 _DEVICES = ("dev", "iif", "oif")
 
@@ -46,6 +48,7 @@ class RouteReader:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
+        # The next implicit priority of a rule, by whether the rule is for IPv6.
         self._priorities = {ipv6: count(FIRST_PRIORITY, -1) for ipv6 in (False, True)}
 
     def read(

@@ -121,7 +121,7 @@ class ScriptConversion:
                 if isinstance(owner, Instance) and node in plan.instances
             }
             is_group = position == len(plan.model)  # the group follows the instances
-            yield notify.Scripts(name, commands, priorities, is_group, users)
+            yield notify.Scripts(name, commands, priorities, group=is_group, users=users)
 
     def review_check(self, tracker: Tracker) -> None:
         """Review a check. Refuse it if it relies on keepalived for the failover."""

@@ -21,6 +21,7 @@ from flip.importer.syntax import Directive
 
 MAX_WEIGHT = 254
 _SHORTEST_TIME = 100  # milliseconds, for the interval and timeout of a check
+_DAY = 86400  # seconds
 _UNUSED = "no check results from it"
 
 
@@ -96,7 +97,7 @@ def read_command(ledger: Ledger, directive: Directive, user: str | None) -> Comm
             directive,
         )
     if line.rest and directive.keyword != "script":
-        user = ":".join(line.rest[:2])
+        user = ":".join(line.rest[:2])  # notify COMMAND USER [GROUP]
     if line.rest:
         ledger.action(
             "words after a script",
@@ -117,12 +118,12 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
     script = block.last("script")
     account = block.last("user")
     weight = block.last("weight")
-    interval, interval_line = block.number("interval", 0, 86400, whole=False)
-    timeout, timeout_line = block.number("timeout", 0, 86400, whole=False)
-    rise, rise_line = block.number("rise", 1, 1000)
-    fall, fall_line = block.number("fall", 1, 1000)
+    interval, interval_line = block.number("interval", least=0, most=_DAY, whole=False)
+    timeout, timeout_line = block.number("timeout", least=0, most=_DAY, whole=False)
+    rise, rise_line = block.number("rise", least=1, most=process_delays.MOST_POLLS)
+    fall, fall_line = block.number("fall", least=1, most=process_delays.MOST_POLLS)
     init_fail = block.last("init_fail", values=0)
-    block.finish({})
+    block.finish(vocabulary={})
     _report_fraction(ledger, interval, interval_line)
     _report_fraction(ledger, timeout, timeout_line)
     timing_lines = (interval_line, timeout_line, rise_line, fall_line, init_fail)
@@ -132,10 +133,11 @@ def read_script(ledger: Ledger, directive: Directive, user: str | None) -> Track
         ledger.refuse(directive.location, "this vrrp_script has no script; add one or remove it")
         return None
     if account:
-        user = ":".join(account.words[1:3])
+        user = ":".join(account.words[1:3])  # user USER [GROUP]
     command = read_command(ledger, script, user)
     if command is None:
         return None
+    # In keepalived, the timeout defaults to the interval, and that to 1 s.
     timeout = interval if timeout is None else timeout
     check = {
         **probe(command.argv).settings,
@@ -177,6 +179,7 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     weight = block.last("weight", first=True)
     full_command = block.last("full_command", values=0)
     param_match = block.last("param_match", values=0)
+    # With `quorum_max 0`, the tracker is up only while no such process runs.
     forbidden = any(line.words[:2] == ("quorum_max", "0") for line in directive.block or ())
     limit = block.last("quorum_max", preferred="0") if forbidden else None
     timing, delays = process_delays.read(ledger, block, forbidden=forbidden)
@@ -190,7 +193,7 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
         run = ["pgrep", "-f", f"^{literal(' '.join(process.words[1:]))}{end}"]
     else:
         run = pgrep(name)
-    if forbidden:  # only status 1 means that no process matches
+    if forbidden:  # only status 1 means that no process matches; "absent" is the shell's $0
         run = [SHELL, "-c", '"$@"; test $? = 1', "absent", *run]
     tracker = Tracker(directive.words[1], directive, {"run": run, **timing})
     lines = (directive, process, weight, full_command, param_match, limit, *delays)
@@ -198,7 +201,10 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
 
 
 def _pattern_end(param_match: Directive | None, *, has_parameters: bool) -> str:
-    """Return the regular expression for what may follow the configured command line."""
+    """Return the regular expression for what may follow the configured command line.
+
+    `param_match partial` allows anything, and `param_match initial` further parameters.
+    """
     mode = param_match.words[-1] if param_match else ""
     if mode == "partial":
         return ""

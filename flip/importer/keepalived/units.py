@@ -22,8 +22,10 @@ from flip.importer.source import ImportRefused, read_text
 
 STATES = ("MASTER", "BACKUP", "FAULT", "STOP")
 
+# The step that each of systemctl's verbs stands for, and the options that do not change it.
 _VERBS = {"start": "start", "restart": "start", "stop": "stop"}
 _FLAGS = ("-q", "--quiet", "--no-block")
+# The line that `flip cutover` asks for in notify scripts (`GUARD` in `cutover.preflight`).
 _CUTOVER_GUARD = re.compile(r"^\[ -e /sys/class/net/flip-cutover \] && exit 0$", re.MULTILINE)
 
 Step = tuple[str, str]  # "start" or "stop", and a unit
@@ -84,7 +86,8 @@ def _calls(owner: Instance | Group, keyword: str, command: Command) -> dict[str,
     if keyword != "notify":
         return {keyword.removeprefix("notify_").upper(): command.argv}
     kind = "INSTANCE" if isinstance(owner, Instance) else "GROUP"
-    return {state: (*command.argv, kind, owner.name, state, "0") for state in STATES}
+    priority = "0"  # a stand-in for the last argument
+    return {state: (*command.argv, kind, owner.name, state, priority) for state in STATES}
 
 
 def _master_units(steps: Mapping[str, Sequence[Step]]) -> tuple[str, ...]:
@@ -105,7 +108,7 @@ def _steps(argv: Sequence[str]) -> list[Step] | None:
     if (direct := _control(argv)) is not None:
         return direct
     if (script := shell.inline_script(argv)) is not None:
-        return _interpret(script, argv[3:])
+        return _interpret(script, argv[3:])  # sh -c SCRIPT $0 $1 ...
     by_shell = os.path.basename(argv[0]) in shell.SHELLS and len(argv) > 1
     if by_shell:
         argv = argv[1:]
@@ -144,7 +147,10 @@ def _unit_name(name: str) -> str:
 
 
 def _interpret(script: str, argv: Sequence[str]) -> list[Step] | None:
-    """Follow a script of assignments, messages, unit commands and a `case` that is not nested."""
+    """Follow a script of assignments, messages, unit commands and a `case` that is not nested.
+
+    Return None if it contains anything else. `argv` has the values of $0, $1 and so on.
+    """
     variables = {str(number): word for number, word in enumerate(argv)}
     steps: list[Step] = []
     branch = _CaseBranch()
@@ -200,11 +206,13 @@ class _CaseBranch:
 def _execute(statement: shell.Statement, variables: dict[str, str]) -> list[Step] | None:
     """Return the steps of a statement, or None if it may do more. Record its assignment."""
     command, *others = statement.commands()
+    # The only further command that is allowed is date, as in `echo "$(date) MASTER"`.
     if command.outputs or any(inner.name != "date" for inner in others):
         return None
     if not command.words:
         if assignment := shell.ASSIGNMENT.fullmatch(statement.text):
-            variables[assignment[1]] = shell.expanded(shell.unquoted(assignment[2]), variables)
+            name, value = assignment.groups()
+            variables[name] = shell.expanded(shell.unquoted(value), variables)
         return []
     if command.name in ("echo", "logger", "set", "true", ":"):
         return []
@@ -213,7 +221,10 @@ def _execute(statement: shell.Statement, variables: dict[str, str]) -> list[Step
 
 
 def exclusive(services: Iterable[Service | None]) -> list[Service | None]:
-    """Replace the services that share a unit with None, because a unit has one system."""
+    """Replace the services that share a unit with None, because a unit has one system.
+
+    This has nothing to do with a system's `exclusive` setting.
+    """
     services = list(services)
     uses = Counter(unit for candidate in services if candidate for unit in candidate.units)
     return [
