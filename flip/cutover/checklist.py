@@ -60,6 +60,7 @@ class Checklist:
         self._addresses = addresses
         self._say = say
         self._to_flip = isinstance(new, FlipDaemon)
+        # The files that the checks rely on, as they were then, for `confirm`.
         self._checked_contents = {str(config.path): _contents(str(config.path))}
 
     def check(self, *, omits: bool, by_unit: bool, run_scripts: bool, unprivileged: bool) -> bool:
@@ -84,6 +85,7 @@ class Checklist:
             if not run_scripts and self._old.is_running():
                 scope.check_units_outlast_flip()
             return False
+        # The remaining checks apply only to a cutover to flip.
         check_unedited(config)
         first = scope.check_placement(scope.points(self._addresses))
         self._check_sources()
@@ -93,9 +95,10 @@ class Checklist:
             self._check_unit_dependencies()
         if running:
             check_scripts_end([*processes(self._old.name)], time.sleep)
-        scripts.check_failovers()
+        scripts.check_failovers()  # before the next two steps, which run the scripts
         service = self._rehearse(by_unit)
-        scripts.check_health(service, partial(rehearse, None, config.path, config.id), self._say)
+        rehearse_as_root = partial(rehearse, None, config.path, config.id)  # without a unit
+        scripts.check_health(service, rehearse_as_root, self._say)
         if not unprivileged:
             scripts.check_privileges(service.user)
         return first
@@ -119,7 +122,7 @@ class Checklist:
         self._scope.check_finished(to_flip=self._to_flip)
         if not self._to_flip:
             self._scope.check_absent_servers()
-        elif (reason := self._new.awaited(())) is not None:
+        elif (reason := self._new.awaited(points=())) is not None:
             raise CutoverFailed(f"flip already runs on this host, but {reason}.")
         elif masters := self._masters():
             raise CutoverFailed(
@@ -210,6 +213,8 @@ class Checklist:
         id = self._config.id
         unit = self._new.unit
         if by_unit:
+            # Pass the node ID only if the unit does, so that the rehearsal finds it in the same
+            # way.
             named = " --id" in self._new.unit_property("ExecStart")
             return rehearse(f"{unit}.service", path, id if named else None)
         self._say(

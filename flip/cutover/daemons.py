@@ -26,6 +26,7 @@ from flip.hooks import units
 from flip.log import few
 from flip.subprocesses import run_command
 
+# The program names of each daemon. That of vippy may follow one of the interpreters.
 PROGRAMS = {"keepalived": {"keepalived"}, "vippy": {"vippy", "vippyd", "vippyd.js"}}
 INTERPRETERS = {"node", "nodejs"}
 CREDENTIALS = struct.Struct("=iII")  # SO_PEERCRED: process, user and group ID
@@ -135,8 +136,9 @@ class FlipDaemon(ManagedDaemon):
             probe.settimeout(1.0)
             probe.connect(str(self._control))
             peer = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
-            self._pid = CREDENTIALS.unpack(peer)[0]
+            self._pid, _uid, _gid = CREDENTIALS.unpack(peer)
             return True
+        # A stopping node may have closed its socket already. If no PID is known, this fails too.
         with suppress(OSError):
             return bool(Path(f"/proc/{self._pid}/cmdline").read_bytes())  # empty for a zombie
         return False

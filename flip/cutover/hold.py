@@ -44,8 +44,11 @@ from flip.kernel.sockets import HostSockets
 SET_INTERFACE = 0x400454CA  # TUNSETIFF
 TUN = 0x0001  # IFF_TUN
 OTHER_NAMESPACE = 37  # IFLA_LINK_NETNSID
-# Linux deletes all IPv4 routes through an interface together with its last address.
+# Linux deletes all IPv4 routes through an interface together with its last address. This
+# address keeps them alive on an interface that has only VIPs.
 PLACEHOLDER = "127.127.255.254"
+_INTERFACE_REQUEST = struct.Struct("16sH22x")  # ifreq: name, flags and padding
+_ETHERNET_MAC_SIZE = 6
 
 
 class Hold(NamedTuple):
@@ -67,13 +70,14 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
     table = listed()
     sources = only_sources(table, addresses)
     _add_to_device(kernel, addresses, set(sources), cleanup)
-    remove_copies(kernel)
+    remove_copies(kernel)  # routes that an earlier, killed command has left
     if not addresses:
         return None
     loopback = LoopbackCopy(kernel, table, sources, cleanup)
     loopback.renew()
     links = {table.links[address.interface] for address in addresses}
-    below = _lasting_links(kernel, table, links)
+    below = _lasting_links(kernel, table, links)  # a macvlan may vanish with its daemon
+    # When the first IPv4 address of a subnet is deleted, Linux by default deletes the others too.
     with_subnet = {table.links[vip.interface].number for vip in addresses if vip.prefix < 32}
     for number in with_subnet:
         kernel.execute([promote_secondaries(number)])  # the host's address may be a secondary
@@ -104,7 +108,7 @@ def _responder(
     macs = {}
     for address in addresses:
         link = below[address.interface]
-        if link.announces and len(link.mac) == 6:
+        if link.announces and len(link.mac) == _ETHERNET_MAC_SIZE:
             macs[link.name, pack(address.ip)] = table.links[address.interface].mac
     try:
         return NeighbourResponder(macs, cleanup)
@@ -136,14 +140,14 @@ def _add_to_device(
     """
     try:
         device = cleanup.enter_context(open("/dev/net/tun", "rb", buffering=0))  # noqa: SIM115
-        fcntl.ioctl(device, SET_INTERFACE, struct.pack("16sH22x", CUTOVER_INTERFACE.encode(), TUN))
+        fcntl.ioctl(device, SET_INTERFACE, _INTERFACE_REQUEST.pack(CUTOVER_INTERFACE.encode(), TUN))
     except OSError as error:
         raise CutoverFailed(
             f"Cannot create the interface {CUTOVER_INTERFACE} with /dev/net/tun: {error.strerror}."
         ) from error
     number = socket.if_nametoindex(CUTOVER_INTERFACE)
     _change(kernel, set_up(number, up=True), f"bring up {CUTOVER_INTERFACE}")
-    is_source = {address.ip: address in sources for address in addresses}
+    is_source = {address.ip: address in sources for address in addresses}  # each IP only once
     for ip, source in is_source.items():
         copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))  # a /32 or /128
         request = new_address(copy, number, None, None, HOST, marked=False, source=source)
@@ -164,6 +168,7 @@ def _keep_ipv4(
         for address in table.addresses
         if address.interface == link.name and address.version == 4
     }
+    # A placeholder from an earlier command does not count as an address that stays.
     if all(address.ip.startswith("127.") for address in here.difference(leaving)):
         cleanup.callback(kernel.execute, [delete_address(placeholder, link.number)])
         request = new_address(placeholder, link.number, None, None, HOST, marked=False)

@@ -52,15 +52,16 @@ def read_process(directory: Path) -> Keepalived:
     """
     program, *words = _strings(directory / "cmdline")
     given = options(words)
+    # A keepalived that is installed in /usr/local prefers the file there.
     defaults = DEFAULT_FILES[::-1] if program.startswith("/usr/local/") else DEFAULT_FILES
-    file = given.get("f") or next(filter(os.path.exists, defaults), defaults[0])
+    file = given.get(LONG["use-file"]) or next(filter(os.path.exists, defaults), defaults[0])
     pairs = (variable.partition("=") for variable in _strings(directory / "environ"))
     path = os.path.join(os.readlink(directory / "cwd"), file)
     loaded, read = _last_load(directory)
     return Keepalived(
         file=path,
-        id=given.get("i"),
-        lvs="P" not in given,  # --vrrp turns LVS off
+        id=given.get(LONG["config-id"]),
+        lvs=LONG["vrrp"] not in given,  # --vrrp turns LVS off
         environ={name: value for name, _, value in pairs if name},
         loaded=loaded,
         read=read,
@@ -73,7 +74,7 @@ def _last_load(directory: Path) -> tuple[float | None, tuple[str, ...]]:
         with suppress(OSError):  # it has been closed
             if os.readlink(descriptor).startswith(COPY):
                 lines = os.fsdecode(descriptor.read_bytes()).splitlines()
-                files = (line[2:] for line in lines if line.startswith("# /"))
+                files = (line.removeprefix("# ") for line in lines if line.startswith("# /"))
                 return descriptor.stat().st_mtime, tuple(files)
     return None, ()
 

@@ -7,6 +7,10 @@ the cutover replaces each entry by an equal one before it stops a daemon.
 An *entry* is a connection in the kernel's conntrack table. It has two *tuples* of addresses and
 ports, for the original and the reply direction. In a masqueraded entry, the destination of the
 reply tuple is the VIP. Entries and their parts are handled as netlink attributes, by type.
+
+An entry is replaced by deleting it and adding it again, so a refused addition would lose the
+connection. A *rehearsal* therefore first adds a copy to a spare zone (a separate part of the
+table), and deletes it again. The constants are from linux/netfilter/nfnetlink_conntrack.h.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ NEW = 0x100
 GET = 0x101
 DELETE = 0x102
 HEADER = 4  # bytes of nfgenmsg, which begins with the address family
-# The attributes of an entry (CTA_*), and the bits of its status (IPS_*).
+# The attributes of an entry (CTA_*), of which MASTER marks a related connection.
 ORIGINAL = 1
 REPLY = 2
 STATUS = 3
@@ -55,17 +59,22 @@ ID = 12
 MASTER = 14
 ZONE = 18
 LABELS = 22
+# The bits of its status (IPS_SRC_NAT, IPS_DST_NAT and IPS_OFFLOAD).
 TRANSLATED_SOURCE = 1 << 4
 TRANSLATED_DESTINATION = 1 << 5
 OFFLOADED = 1 << 14
-# The attributes of a tuple; those of the destination are higher by one.
+# The attributes of a tuple (CTA_TUPLE_*).
 ADDRESSES = 1
 PORTS = 2
 TUPLE_ZONE = 3
+# Within PORTS (CTA_PROTO_*). Here and below, a dictionary has the type for each address family.
 PROTOCOL = 1
 SOURCE_PORT = 2
-SOURCE_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 3}
+_DESTINATION_PORT = 3
 ECHO_ID = {socket.AF_INET.value: 4, socket.AF_INET6.value: 7}
+# Within ADDRESSES (CTA_IP_*).
+SOURCE_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 3}
+_DESTINATION_IP = {socket.AF_INET.value: 2, socket.AF_INET6.value: 4}
 # The attributes of a translation: its lowest address, and its range of ports.
 NAT_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 4}
 NAT_PORTS = 3
@@ -84,6 +93,7 @@ class _NetfilterSockets(HostSockets):
 class _Replacement(NamedTuple):
     """The requests that replace an entry.
 
+    :ivar requests: those that delete the entry and add it again.
     :ivar kind: equal for entries that the kernel accepts or refuses alike.
     :ivar rehearsal: the requests that add and delete a copy in `SPARE_ZONE`.
     """
@@ -104,7 +114,7 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
     :raises AddressError: some entries were not replaced.
     """
     packed = {pack(ip) for ip in ips}
-    due = 0.0
+    due = 0.0  # when to call `attend` next; the first time, at once
     deadline = time.monotonic() + seconds
     rehearsed: dict[Hashable, RequestResult] = {}
 
@@ -124,6 +134,7 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
         entry = attributes(message.payload[HEADER:])
         return _key(message, entry) if _is_replaceable(packed, message, entry) else None
 
+    # A header of zeros asks for the entries of all address families.
     with BlockingRequests(_NetfilterSockets()) as kernel:
         for key in kernel.listing(Request(GET, DUMP, bytes(HEADER)), read_key):
             pace()
@@ -141,7 +152,8 @@ def _replace(
     :param rehearsed: the result of each kind's rehearsal so far; this adds to it.
     """
     if replacement.kind not in rehearsed:
-        rehearsed[replacement.kind] = kernel.execute(replacement.rehearsal)[0]
+        copy_added, _ = kernel.execute(replacement.rehearsal)
+        rehearsed[replacement.kind] = copy_added
     if rehearsed[replacement.kind].errno:
         return
     _, added = kernel.execute(replacement.requests)
@@ -155,7 +167,10 @@ def _check(result: RequestResult) -> None:
 
 
 def _current(kernel: BlockingRequests, ips: Collection[bytes], key: bytes) -> list[_Replacement]:
-    """Read an entry again, because its connection may have progressed or ended since the dump."""
+    """Read an entry again, because its connection may have progressed or ended since the dump.
+
+    Return its replacement as a list of one, or nothing if the entry is gone or is to stay.
+    """
     try:
         return kernel.listing(Request(GET, ACK, key), partial(_replacement, ips))
     except AddressError as error:
@@ -165,13 +180,17 @@ def _current(kernel: BlockingRequests, ips: Collection[bytes], key: bytes) -> li
 
 
 def _is_replaceable(ips: Collection[bytes], message: Message, entry: dict[int, memoryview]) -> bool:
-    """Return whether an entry is translated to one of the IPs, and netlink can reproduce it."""
+    """Return whether an entry is translated to one of the IPs, and netlink can reproduce it.
+
+    `_replacement` does not reproduce a translated destination, offloading to a flow table, or the
+    link to a helper (such as that for FTP) or to the connection that announced this one.
+    """
     status = int.from_bytes(entry[STATUS], "big")
     if status & (TRANSLATED_SOURCE | TRANSLATED_DESTINATION | OFFLOADED) != TRANSLATED_SOURCE:
         return False
     family = message.payload[0]
     reply_addresses = attributes(attributes(entry[REPLY])[ADDRESSES])
-    translated = bytes(reply_addresses[SOURCE_IP[family] + 1])  # the destination
+    translated = bytes(reply_addresses[_DESTINATION_IP[family]])
     return translated in ips and HELPER not in entry and MASTER not in entry
 
 
@@ -196,8 +215,10 @@ def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | Non
 
     key = _key(message, entry)
     new_reply = attribute(REPLY | NESTED, untranslated + _copy(reply, TUPLE_ZONE))
+    # With the ID, the kernel deletes only this entry, and not a newer one with the same tuple.
     requests = [Request(DELETE, ACK, key + _copy(entry, ID)), create(key + new_reply + state)]
 
+    # The copy for the rehearsal has the spare zone in place of any zone of its own.
     original.pop(TUPLE_ZONE, None)
     spare_key = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)
     spare_key += attribute(ZONE, SPARE_ZONE)
@@ -219,13 +240,12 @@ def _split_translation(
     addresses = attributes(reply[ADDRESSES])
     ports = attributes(reply[PORTS])
     source = SOURCE_IP[family]
-    destination = source + 1
+    destination = _DESTINATION_IP[family]
     translation = attribute(NAT_IP[family], bytes(addresses[destination]))
     addresses[destination] = attributes(original[ADDRESSES])[source]
-    # A ping has an ID instead of ports.
-    destination_port = SOURCE_PORT + 1
+    # Do the same for the port, or for the ID that a ping has instead.
     echo_id = ECHO_ID[family]
-    for in_reply, in_original in ((destination_port, SOURCE_PORT), (echo_id, echo_id)):
+    for in_reply, in_original in ((_DESTINATION_PORT, SOURCE_PORT), (echo_id, echo_id)):
         if in_reply in ports:
             lowest_port = attribute(LOWEST_PORT, bytes(ports[in_reply]))
             translation += attribute(NAT_PORTS | NESTED, lowest_port)
@@ -240,7 +260,9 @@ def _protocol_state(entry: dict[int, memoryview]) -> bytes:
         return _nest(PROTOCOL_INFO, protocols, *protocols) if protocols else b""
     tcp = attributes(protocols[TCP])
     for kind in TCP_FLAGS:
-        tcp[kind] = memoryview(bytes((tcp[kind][0] | LIBERAL, 0xFF)))  # flags and mask
+        flags = tcp[kind][0] | LIBERAL
+        mask = 0xFF  # the flags to set: all
+        tcp[kind] = memoryview(bytes((flags, mask)))
     return attribute(PROTOCOL_INFO | NESTED, _nest(TCP, tcp))
 
 

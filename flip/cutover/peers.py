@@ -22,6 +22,7 @@ REPEAT = 0.1  # seconds between two datagrams
 SILENT = 15.0  # seconds after which a peer's command is taken to have died
 LONGEST_FAILURE = 200  # characters, to fit into one packet
 SIGNATURE = 32  # bytes
+_LARGEST_DATAGRAM = 65536  # bytes
 _MOST_READS = 1000  # datagrams in one exchange, so that a flood cannot stall the command
 
 
@@ -32,7 +33,7 @@ class CutoverState(msgspec.Struct):
     :ivar owner: whether the host has any of the VIPs.
     :ivar run: a random ID of this run of the command.
     :ivar sequence: rises with each datagram, so that a late one is ignored.
-    :ivar step: the number of the last step that it has completed.
+    :ivar step: the number of the last step that it has completed; 0 before the first.
     :ivar failure: why it has given up, if it has.
     :ivar heard: the run IDs of its peers.
     """
@@ -72,12 +73,13 @@ class CutoverPeers:
         self.own = own
         self.states: dict[str, CutoverState] = {}
         self.ips = ips
-        self.port = address[1]
+        own_ip, self.port = address
+        # The prefix separates these signatures from other uses of the cluster key.
         self._keys = [f"flip cutover {key}".encode() for key in keys]
         self._heard_at: dict[str, float] = {}
         self._clock = clock
         self._sent_at = 0.0
-        family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        family = socket.AF_INET6 if ":" in own_ip else socket.AF_INET
         self.sock = sock or socket.socket(family, socket.SOCK_DGRAM)
         self.sock.setblocking(False)
         try:
@@ -85,7 +87,7 @@ class CutoverPeers:
         except OSError as error:
             self.sock.close()
             raise CutoverFailed(
-                f"Cannot bind UDP port {self.port} on {address[0]}: {error.strerror}. Check that"
+                f"Cannot bind UDP port {self.port} on {own_ip}: {error.strerror}. Check that"
                 f" this is the host of {own.id} and that no other cutover runs here, or use --port."
             ) from error
 
@@ -100,7 +102,7 @@ class CutoverPeers:
         """Read the queued datagrams, and repeat this command's state if that is due."""
         with suppress(BlockingIOError):
             for _ in range(_MOST_READS):
-                self._receive(self.sock.recv(65536))
+                self._receive(self.sock.recv(_LARGEST_DATAGRAM))
         if self._clock() - self._sent_at >= REPEAT:
             self._send()
 
@@ -130,7 +132,8 @@ class CutoverPeers:
         previous = self.states.get(state.id)
         same_run = previous is not None and previous.run == state.run
         # A command may be started again only while this one is still waiting for it.
-        if state.id not in self.ips or (self.own.step and not same_run):
+        has_met_peers = self.own.step != 0
+        if state.id not in self.ips or (has_met_peers and not same_run):
             return
         self.own.heard[state.id] = state.run
         outdated = previous is not None and same_run and previous.sequence >= state.sequence

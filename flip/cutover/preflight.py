@@ -81,6 +81,7 @@ class CutoverScope:
 
     def _point(self, address: Address, links: Mapping[str, Link]) -> Point | None:
         """Return the data point of a VIP; a link-local IP on another link is not that VIP."""
+        # The last listing of an IP wins, as in `vips`.
         for system, datum, _ in reversed(self._listings.get(address.ip, ())):
             interface = self.cluster.config_on(self.me, system.name, datum).get("interface")
             if not interface or is_copy(address, interface, links):
@@ -154,6 +155,7 @@ class CutoverScope:
         self._check_quorum(len(self.hosts) + outside_votes, stopped)
         has_quorum_alone = 1 + outside_votes >= cluster.quorum
         placement = plan(cluster, stopped)
+        # This host's data points that flip would place on a different server.
         moving = [
             (system, datum, id)
             for system, system_placement in placement.items()
@@ -162,6 +164,8 @@ class CutoverScope:
             if id != self.me and (system, datum) in points
         ]
         for system, datum, id in moving:
+            # Without failback they stay, provided that this node can acquire them before its peers
+            # run.
             fails_back = cluster.systems[system].failback != math.inf
             if fails_back or not has_quorum_alone:
                 raise CutoverFailed(
@@ -247,7 +251,7 @@ def check_unedited(config: Config) -> None:
     :raises ConfigError: the state of that run is unreadable.
     """
     state = stored(str(config.path), config.state_dir, str)
-    earlier = []
+    earlier = []  # the settings that the earlier run knew; the file must equal one of them
     base = base_of(state)
     if base and "cluster" in base:
         earlier.append(base)
@@ -270,6 +274,7 @@ def _role_commands(
     for system in sorted(systems):
         for setting, hook in hooks.get(system, {}).items():
             if setting.startswith(("on_acquire", "on_release", "keepalived_notify")):
+                # `argv` ends with the program, after any launcher or interpreter.
                 yield (hook.argv[-1], *(hook.arguments or ()))
 
 

@@ -4,6 +4,9 @@ An *owner* is a host that has VIPs; the others are *standbys*. The old daemon st
 first, and the new one starts there last, so that no standby sees a reason to take over. Each step
 is a barrier: a host publishes it, and continues when all have. Throughout, the *hold* keeps the
 VIPs working without a daemon. A rollback is the same procedure with the daemons exchanged.
+
+A *rival* is a keepalived on a host that was omitted from the cutover. It shows itself by taking
+over VIPs once the old daemons have stopped, which causes a rollback.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from flip.log import few
 T = TypeVar("T")
 
 # The steps that the hosts complete together. Those of a rollback are higher by ROLLBACK.
+_NO_STEP = 0
 MET = 1  # the commands have found each other, and agree
 HELD = 2  # the hold is in place
 STANDBYS_STOPPED = 3
@@ -64,12 +68,13 @@ def vet(
     except FlipError as error:
         refused(error)
         reason = error.details if isinstance(error, CutoverFailed) else str(error)
-        peers.publish(0, reason)  # no step is complete
+        peers.publish(_NO_STEP, reason)
         deadline = clock() + NOTICE
+        # Wait until every peer has been heard, and then repeat the refusal for the last of them.
         while peers.ips.keys() - peers.states.keys() and clock() < deadline:
             serve(REPEAT)
         for _ in range(round(LINGERING / REPEAT)):
-            peers.publish(0)
+            peers.publish(_NO_STEP)
             serve(REPEAT)
         raise
 
@@ -175,6 +180,7 @@ class Cutover:
             if set(self._scope.present()) != set(self._addresses):
                 raise CutoverFailed("The VIPs have moved since this command started. Run it again.")
         except FlipError as error:
+            # Nothing has changed, so the rollback is complete and no peer needs to wait for it.
             self._peers.publish(ROLLBACK + DONE, error.details)
             raise
 
@@ -204,8 +210,8 @@ class Cutover:
                     f"The command on {id} differs ({state.plan}; here: {peers.own.plan}). Use the"
                     " same options and configuration on all hosts."
                 )
-        owners = any(state.owner for state in (peers.own, *peers.states.values()))
-        if not owners and isinstance(self._new, FlipDaemon):
+        has_owner = any(state.owner for state in (peers.own, *peers.states.values()))
+        if not has_owner and isinstance(self._new, FlipDaemon):
             raise CutoverFailed(
                 "No host has any of the configured VIPs. Check that the file lists those of"
                 f" {self._old.name}."
@@ -230,6 +236,7 @@ class Cutover:
             self._stop(old)
         muted = ExitStack()
         try:
+            # Of several owners, the last to stop would take over the VIPs of the others.
             if owner and any(state.owner for state in self._peers.states.values()):
                 self._mute(muted)
             self._complete(STANDBYS_STOPPED)
@@ -240,7 +247,7 @@ class Cutover:
         self._complete(STOPPED)
         if not self._rolling_back:
             # Discard the advertisements so far. Any later one is from a host outside the cutover.
-            self._poll(0)
+            self._poll(seconds=0)
             self._advertisers.take()
             self._vrrp_stopped = True
         if not self._rivals:
@@ -259,7 +266,7 @@ class Cutover:
         self._complete(DONE)
 
     def _check_routes(self) -> None:
-        """Fail if a route or rule would vanish with its copy."""
+        """Fail if a route or rule exists only as the copy that the hold will remove."""
         if self._rolling_back or not self._routes:
             return
         if lost := self._routes - self._attended(self._host.lasting_routes):
@@ -271,6 +278,7 @@ class Cutover:
     def _settle(self) -> None:
         """Give a late handover, or a keepalived on an omitted host, the time to show."""
         now = self._clock()
+        # The time by which a rival would have taken over. A rollback does not look for rivals.
         takeover = now if self._rolling_back else min(self._advertisers.due, now + self._timeout)
         while self._clock() < max(now + SETTLING, takeover):
             self._check_aborted()
@@ -311,6 +319,7 @@ class Cutover:
         failure = self._run(daemon.stop)
         if failure is not None and daemon.is_running():
             raise CutoverFailed(failure)
+        # Not abortable: a rollback must not begin while the daemon is still stopping.
         running = f"{daemon.name} still runs after '{shlex.join(daemon.stop)}'"
         self._wait_until(lambda: running if daemon.is_running() else None, abortable=False)
         self._to_stop.discard(daemon)
@@ -326,7 +335,7 @@ class Cutover:
             return
 
         def attend() -> None:
-            self._poll(0)
+            self._poll(seconds=0)
             self._check_aborted()
 
         try:
@@ -347,7 +356,10 @@ class Cutover:
         self._wait_until(lambda: None if daemon.is_running() else absent)
 
     def _why_standbys_wait(self, daemon: ManagedDaemon) -> str | None:
-        """Return why the standbys must not start their daemon yet, or None if they may."""
+        """Return why the standbys must not start their daemon yet, or None if they may.
+
+        They wait until it serves here, unless it cannot without them and need not be `first`.
+        """
         needs_standbys = not self._first and daemon.needs_peers(self._points)
         return None if needs_standbys else self._why_not_serving(daemon)
 
@@ -357,7 +369,8 @@ class Cutover:
             raise CutoverFailed(f"{daemon.name} has exited. Check its log.")
         present = self._scope.present()
         missing = {vip.ip for vip in self._addresses} - {vip.ip for vip in present}
-        missing |= {datum for _, datum in self._points - self._scope.points(present)}
+        missing_points = self._points - self._scope.points(present)
+        missing |= {datum for _system, datum in missing_points}
         missing -= self._taken_by_rivals()
         absent = f"{daemon.name} has not added {few(sorted(missing))}" if missing else None
         return daemon.awaited(self._points) or absent
@@ -432,7 +445,7 @@ class Cutover:
                 f"keepalived or another VRRP router still runs on {source}, and has taken over"
                 f" {few(sorted(ips))}. Stop it there, or include that host in the cutover."
             )
-        if self._peer_has_finished():
+        if self._peer_has_finished():  # all hosts were DONE, so later failures do not count
             return
         self._check_peers()
         if lost := self._lost_peers():
@@ -442,6 +455,7 @@ class Cutover:
         """Fail with the first failure that a peer has published."""
         for id, state in self._peers.states.items():
             if state.failure is not None:
+                # A failure that the peer only passes on already names the host where it began.
                 relayed = any(state.failure.startswith(f"On {peer}: ") for peer in self._peers.ips)
                 raise CutoverFailed(state.failure if relayed else f"On {id}: {state.failure}")
 

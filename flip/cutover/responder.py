@@ -21,6 +21,8 @@ ADD_MEMBERSHIP = 1  # PACKET_ADD_MEMBERSHIP
 UNICAST = 3  # PACKET_MR_UNICAST
 MEMBERSHIP = struct.Struct("=iHH8s")  # packet_mreq: interface, type, length, MAC address
 PLACE = struct.Struct("=16sI")  # in6_pktinfo and ipv6_mreq: an address and an interface index
+_IPV4_SIZE = 4  # bytes of a packed address
+_IPV6_SIZE = 16
 
 
 class NeighbourResponder:
@@ -48,7 +50,7 @@ class NeighbourResponder:
         groups = {
             PLACE.pack(frames.SOLICITED_NODE + ip[-3:], numbers[name])
             for name, ip in macs
-            if len(ip) == 16
+            if len(ip) == _IPV6_SIZE
         }
         if groups:
             sock = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
@@ -63,7 +65,7 @@ class NeighbourResponder:
         """Reply to the queued questions."""
         for sock in self.socks:
             with suppress(OSError):  # nothing is queued, or a reply is lost and asked for again
-                for _ in range(READ):
+                for _ in range(READ):  # limited, so that a flood cannot stall the command
                     if sock is self._arp:
                         self._answer_arp()
                     else:
@@ -72,7 +74,7 @@ class NeighbourResponder:
     def announce(self) -> None:
         """Announce every address once."""
         for (name, ip), mac in self._macs.items():
-            if len(ip) == 4:
+            if len(ip) == _IPV4_SIZE:
                 frame = frames.gratuitous_request(mac, ip)
             else:
                 frame = frames.unsolicited_advertisement(mac, ip, forwards(name))
@@ -91,6 +93,7 @@ class NeighbourResponder:
 
     def _answer_solicitation(self, sock: socket.socket) -> None:
         message, ancillary, _, (asker, *_) = sock.recvmsg(SIZE, SIZE)
+        # The source :: marks duplicate address detection, which gets no reply.
         if len(message) < ADVERTISEMENT.size or not ancillary or asker == "::":
             return
         kind, _, _, _, ip = ADVERTISEMENT.unpack_from(message)  # a solicitation has the same layout
@@ -100,7 +103,10 @@ class NeighbourResponder:
         mac = self._macs.get((name, ip))
         if mac is not None and kind == frames.NEIGHBOUR_SOLICITATION:
             flags = frames.SOLICITED | frames.OVERRIDE | (frames.ROUTER if forwards(name) else 0)
-            reply = ADVERTISEMENT.pack(frames.NEIGHBOUR_ADVERTISEMENT, 0, 0, flags, ip)
-            place = socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, PLACE.pack(bytes(16), number)
-            option = bytes((frames.TARGET_LINK_LAYER, 1)) + mac
-            sock.sendmsg([reply + option], [place], 0, (asker, 0, 0, number))
+            code = checksum = 0  # the kernel fills in the checksum
+            reply = ADVERTISEMENT.pack(frames.NEIGHBOUR_ADVERTISEMENT, code, checksum, flags, ip)
+            # Send on the same interface, from an address that the kernel chooses.
+            place = socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, PLACE.pack(bytes(_IPV6_SIZE), number)
+            option = bytes((frames.TARGET_LINK_LAYER, 1)) + mac  # its length is 1 unit of 8 bytes
+            destination = (asker, 0, 0, number)  # address, port, flow label and scope
+            sock.sendmsg([reply + option], [place], 0, destination)

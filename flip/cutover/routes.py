@@ -53,6 +53,9 @@ BEHIND = 2  # added to the metric; flip itself installs a route of metric 0 with
 RULE_SOURCE = 2  # FRA_SRC
 MAIN = 254  # RT_TABLE_MAIN
 CACHE_INFO = 12  # an attribute that only the kernel sets
+_ANY_PROTOCOL = 0  # in a dump
+_ALL_PROTOCOLS = frozenset(range(256))  # the number has one byte
+_HIGHEST_METRIC = 0xFFFFFFFF
 
 
 class _Header(NamedTuple):
@@ -120,8 +123,9 @@ def lasting_routes() -> set[str]:
     :raises AddressError: netlink fails.
     """
     with BlockingRequests(HostSockets()) as kernel:
-        routes = [route for route in _dump(kernel, GET_ROUTE, 0) if route.header.protocol != COPY]
-        return _described(routes, _rules(kernel, {*range(256)} - {COPY}))
+        all_routes = _dump(kernel, GET_ROUTE, _ANY_PROTOCOL)
+        routes = [route for route in all_routes if route.header.protocol != COPY]
+        return _described(routes, _rules(kernel, _ALL_PROTOCOLS - {COPY}))
 
 
 def _subnet_routes(kernel: BlockingRequests, addresses: Collection[Address]) -> list[_Entry]:
@@ -157,7 +161,7 @@ def _description(kind: str, entry: _Entry) -> str:
     table = header.table
     if TABLE in attributes:  # the header has room only for numbers up to 255
         (table,) = NUMBER.unpack(attributes[TABLE])
-    if table not in (0, MAIN):
+    if table not in (0, MAIN):  # 0 is a rule without a table
         words.append(f"of table {table}")
     return " ".join(words)
 
@@ -165,8 +169,8 @@ def _description(kind: str, entry: _Entry) -> str:
 def _route_copy(route: _Entry, parents: Mapping[int, int]) -> bytes:
     """Return the payload that adds the copy of a route, on the parent if it uses a macvlan."""
     header, attributes = route
-    (metric,) = NUMBER.unpack(attributes.get(METRIC, bytes(4)))
-    changed = {METRIC: NUMBER.pack(min(metric + BEHIND, 0xFFFFFFFF))}
+    (metric,) = NUMBER.unpack(attributes.get(METRIC, NUMBER.pack(0)))
+    changed = {METRIC: NUMBER.pack(min(metric + BEHIND, _HIGHEST_METRIC))}
     if INTERFACE in attributes:
         (number,) = NUMBER.unpack(attributes[INTERFACE])
         changed[INTERFACE] = NUMBER.pack(parents.get(number, number))
@@ -188,7 +192,7 @@ def _routes(kernel: BlockingRequests, protocol: int) -> Iterator[_Entry]:
 
 def _rules(kernel: BlockingRequests, protocols: Collection[int]) -> list[_Entry]:
     try:
-        rules = _dump(kernel, GET_RULE, 0)
+        rules = _dump(kernel, GET_RULE, _ANY_PROTOCOL)
     except AddressError as error:
         if error.errno != errno.EOPNOTSUPP:  # no policy routing
             raise

@@ -28,7 +28,7 @@ from flip.programs.users import launcher
 from flip.subprocesses import run_command
 from flip.units.rehearsal import FailedCheck, Rehearsal
 
-UNPRIVILEGED = "nobody"
+UNPRIVILEGED = "nobody"  # a script that ran as this user has no privileges to lose
 SCRIPT_USERS = "Move flip.json away and import again with --script-users"
 
 
@@ -44,6 +44,7 @@ class ScriptComparison:
     ) -> None:
         self._config = config
         self._systems = [config.systems[name] for name in config.me.systems]
+        # `_environ` is None only for vippy. A script whose `check` is None is a notify script.
         self._environ = None if running is None else running.environ
         self._installed = installed
         self._scripts = () if installed is None else installed.scripts
@@ -81,7 +82,10 @@ class ScriptComparison:
         ]
 
     def _programs(self, system: System) -> dict[str, tuple[str, Program]]:
-        """Return the notify scripts and state hooks by hook key, with keepalived's keyword."""
+        """Return the notify scripts and state hooks by hook key, with keepalived's keyword.
+
+        The keyword is "" for a state hook, which keepalived does not have.
+        """
         imported = programs_of(system, self._config.id)
         programs = {key: (str(path[-1]), program) for key, path, program in imported}
         for key, hook in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):

@@ -31,6 +31,7 @@ INCOMING = {
     "UpheldBy": "Upholds",
     "PropagatesStopTo": "StopPropagatedFrom",
 }
+# The settings by which a unit stops with another one, and those by which it starts another one.
 STOPPED_BY = ("Requires", "Requisite", "BindsTo", "PartOf", "StopPropagatedFrom")
 STARTS = ("Wants", "Upholds")
 PROPERTIES = ",".join(("MainPID", "KillMode", *INCOMING, *STOPPED_BY, *STARTS))
@@ -45,7 +46,7 @@ def unit_of(processes: Iterable[Path]) -> Unit | None:
 
     :raises SystemdUnavailable: systemd does not answer.
     """
-    groups = {}
+    groups = {}  # the control group of each process, by process ID
     if os.path.isdir(BOOTED):
         groups = {process.name: _control_group(process) for process in processes}
     names = {os.path.basename(group) for group in groups.values() if group}
@@ -67,6 +68,7 @@ def check_dependencies(old: Unit, new: str, managed: Collection[str]) -> None:
                 " it again. Remove the dependency, and run 'systemctl daemon-reload'."
             )
     new_unit = Systemd().show([new], PROPERTIES)[new]
+    # The old unit's dependencies that neither flip's unit nor flip itself takes over.
     lost = [
         (setting, name)
         for setting in (*STOPPED_BY, *STARTS)
@@ -129,7 +131,7 @@ def spare_jobs(processes: Collection[Path]) -> None:
     """
     unit = unit_of(processes)
     daemon_pids = {process.name for process in processes}
-    if unit is None or unit["KillMode"] in ("process", "none"):
+    if unit is None or unit["KillMode"] in ("process", "none"):  # its stop then kills no job
         return
     reason = "they keep starting others"
     for _ in range(ATTEMPTS):
@@ -160,6 +162,7 @@ def _jobs(main: str, daemon_pids: Collection[str]) -> Iterator[int]:
     for pid in filter(str.isdigit, os.listdir(PROC)):
         if pid != main and _control_group(PROC / pid) == group and (stat := _stat(pid)):
             parents[pid] = stat[_PARENT]
+    # A process is a job unless its eldest ancestor below the main process is one of the daemon's.
     for pid in parents:
         eldest = pid
         while parents[eldest] in parents:
@@ -171,6 +174,7 @@ def _jobs(main: str, daemon_pids: Collection[str]) -> Iterator[int]:
 def _stat(pid: str) -> list[str]:
     """Return the fields of a process that follow its name, or none if it has exited."""
     with suppress(OSError):
+        # The name is in parentheses, and may itself contain spaces and parentheses.
         fields = (PROC / pid / "stat").read_bytes().rpartition(b")")[2].decode().split()
         is_zombie = fields[:1] == ["Z"]
         return [] if is_zombie else fields
@@ -187,7 +191,8 @@ def _control_group(process: Path) -> str:
         lines = os.fsdecode((process / "cgroup").read_bytes()).splitlines()
         for line in reversed(lines):  # cgroup v2 is last
             if line.endswith(".service"):
-                return line.split(":", 2)[2]
+                _hierarchy, _controllers, group = line.split(":", 2)
+                return group
     return ""
 
 

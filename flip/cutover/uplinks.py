@@ -43,6 +43,7 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
         for address in table.addresses
         if _is_global(address.ip) and not leads_nowhere(links[address.interface])
     ]
+    # The links and IP versions that have a usable address besides the VIPs.
     supplied = {place(address) for address in usable if address not in vips}
     return [address for address in usable if address in vips and place(address) not in supplied]
 
@@ -58,7 +59,8 @@ def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
     return [
         address.ip
         for address in only_sources(table, addresses)
-        if (address.version, address.prefix) == (4, 32)  # keepalived deprecates a /128 too
+        if address.version == 4  # keepalived deprecates a /128 too
+        and address.prefix == 32
         and not table.addresses[address].marked
         and sources.has_shared(table.links[address.interface], address.version)
     ]
@@ -71,7 +73,7 @@ class LoopbackCopy:
         self, kernel: BlockingRequests, table: Table, sources: Iterable[Address], cleanup: ExitStack
     ) -> None:
         self._kernel = kernel
-        self._due = 0.0
+        self._due = 0.0  # the time of the next renewal; 0 until the copy is added
         copies = (Address("lo", source.ip, 32) for source in sources if source.version == 4)
         copy = next(copies, None)
         if copy and copy in table.addresses and table.addresses[copy].label != CUTOVER_LABEL:

@@ -27,6 +27,7 @@ MARGIN = 0.5  # seconds for a backup to act on its timer
 # The first byte of an advertisement: the version of VRRP, and the type 1.
 _VERSION_2 = 0x21
 _VERSION_3 = 0x31
+_LARGEST_PACKET = 65536  # bytes
 _MOST_READS = 1000  # packets in one call, so that a flood cannot stall the command
 # A socket filter (classic BPF) that passes only VRRP. Each instruction has its operation, the
 # number of instructions to skip if a comparison holds and if it does not, and its operand.
@@ -87,11 +88,12 @@ def _split_ip_packet(packet: bytes) -> tuple[int, bytes, bytes]:
 
     :raises IndexError: the packet is truncated.
     """
+    # The offsets are those of the IPv4 and IPv6 headers (RFC 791 and RFC 8200).
     ip_version = packet[0] >> 4
     if ip_version == 4:
         protocol = packet[9]
         source = packet[12:16]
-        header_size = 4 * (packet[0] & 0x0F)
+        header_size = 4 * (packet[0] & 0x0F)  # given in words of 4 bytes
     else:
         protocol = packet[6]
         source = packet[8:24]
@@ -99,7 +101,7 @@ def _split_ip_packet(packet: bytes) -> tuple[int, bytes, bytes]:
     payload = packet[header_size:]
     if protocol == AUTHENTICATION_HEADER:
         protocol = payload[0]
-        header_size = 4 * (payload[1] + 2)
+        header_size = 4 * (payload[1] + 2)  # given in words of 4 bytes, minus 2 (RFC 4302)
         payload = payload[header_size:]
     return protocol, source, payload
 
@@ -108,11 +110,12 @@ class Advertisers:
     """Tracks which other hosts advertise any of `vips`, and when a backup would replace them."""
 
     def __init__(self, vips: Collection[str], clock: Callable[[], float]) -> None:
-        # The same link-local address may be in use on every link.
+        # The same link-local address may be in use on every link, so it identifies a virtual router
+        # only if there are no other VIPs.
         self._vips = {ip for ip in vips if not ip_address(ip).is_link_local} or set(vips)
         self._clock = clock
-        self._masters: dict[str, set[str]] = {}
-        self._due: dict[frozenset[str], float] = {}
+        self._masters: dict[str, set[str]] = {}  # the advertised VIPs, by source address
+        self._due: dict[frozenset[str], float] = {}  # the time of a takeover, by advertised VIPs
 
     @property
     def due(self) -> float:
@@ -123,7 +126,8 @@ class Advertisers:
         """Note an advertisement, which this host has sent if it is its `own`."""
         if ips := one.ips & self._vips:
             self._due[ips] = self._clock() + one.takeover
-            if one.priority and not own:
+            resigns = one.priority == 0
+            if not resigns and not own:
                 self._masters.setdefault(one.source, set()).update(ips)
 
     def take(self) -> dict[str, set[str]]:
@@ -151,7 +155,7 @@ class VrrpListener:
         except OSError as error:
             raise CutoverFailed(f"Cannot listen to VRRP: {error}.") from error
         links = (link for link in listed().links.values() if link.announces and link.port is None)
-        for link in links:  # keepalived's group is configurable
+        for link in links:  # receive all multicast, because keepalived's group is configurable
             with suppress(OSError):  # the link has vanished
                 membership = MEMBERSHIP.pack(link.number, ALL_MULTICAST, 0, b"")
                 sock.setsockopt(SOL_PACKET, ADD_MEMBERSHIP, membership)
@@ -160,6 +164,6 @@ class VrrpListener:
         """Read the queued packets."""
         with suppress(OSError):  # nothing is queued
             for _ in range(_MOST_READS):
-                packet, (_, _, direction, *_) = self.sock.recvfrom(65536)
+                packet, (_, _, direction, *_) = self.sock.recvfrom(_LARGEST_PACKET)
                 if (advertisement := read_advertisement(packet)) is not None:
                     self._advertisers.hear(advertisement, own=direction == OUTGOING)
