@@ -5,6 +5,9 @@ equal, or a member's claims do not fit a datagram, two nodes exchange their whol
 (`flip.membership.sync`). A node also needs an *initial sync* with a quorum, by equal digests or by
 an exchange, before it is ready. `Membership` calls this module after each event that may make an
 exchange due.
+
+A *large* cluster has more than `SMALL` peers. There `start_due` paces the exchanges of the initial
+sync; in a small one, `acked` starts them at once.
 """
 
 from __future__ import annotations
@@ -85,7 +88,7 @@ class AntiEntropy:
         self._probe = probe
         self._tried_at: dict[str, float] = {}  # by peer: the latest attempt
         self._last_attempt = float("-inf")  # the latest of those times
-        self._asked = float("-inf")  # when a random peer or a third party was last tried
+        self._last_fallback = float("-inf")  # when a random peer or a third party was last tried
         # By member: the stamp of the record whose claims were last fetched, and the time.
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
 
@@ -125,13 +128,11 @@ class AntiEntropy:
         """Return the overdue peer that has differed longest, of those that can be tried now."""
         replies = self._quorum_tracker.last_direct_reply
         patience = 2 * self._config.current.gossip_interval
-        overdue = [
-            (since, peer)
-            for peer, since in self._digests.differing.items()
-            if replies.get(peer, since) - since >= patience
-            and self._quorum_tracker.reachable.get(peer)
-            and self._may_try(peer)
-        ]
+        overdue = []
+        for peer, since in self._digests.differing.items():
+            is_overdue = replies.get(peer, since) - since >= patience
+            if is_overdue and self._quorum_tracker.reachable.get(peer) and self._may_try(peer):
+                overdue.append((since, peer))
         if not overdue:
             return None
         _, peer = min(overdue)
@@ -143,8 +144,8 @@ class AntiEntropy:
         That happens behind a firewall, or when a different process with this node's ID receives the
         replies (D9 in docs/internals/design.md).
         """
-        if self._now - self._asked >= self._pause:
-            self._asked = self._now
+        if self._now - self._last_fallback >= self._pause:
+            self._last_fallback = self._now
             if self._roster.others:  # a single-node cluster has no quorum after leaving
                 self._begin(self._rng.choice(self._roster.others))
 
@@ -169,6 +170,7 @@ class AntiEntropy:
 
     @property
     def _is_cut_off(self) -> bool:
+        """True if this node has no quorum, and is not just waiting for its peers to start."""
         return not (self._quorum_tracker.has_quorum or self._quorum_tracker.starting)
 
     @property
@@ -176,7 +178,10 @@ class AntiEntropy:
         return len(self._roster.others) > SMALL
 
     def fetch(self, member: Member, source: str) -> None:
-        """Fetch a member's claims, preferably from `source`, which just sent its record."""
+        """Fetch a member's claims, preferably from `source`, which just sent its record.
+
+        The claims of one record are requested at most once per gossip interval.
+        """
         if member.id == self._roster.me or member.record is None:
             return
         fetched_stamp, fetched_at = self._fetches.get(member.id, (None, 0.0))
@@ -184,6 +189,7 @@ class AntiEntropy:
             if self._now - fetched_at < self._config.current.gossip_interval:
                 return
             source = member.id  # the peer asked earlier did not have this record's claims
+            # `missing` has the data lists that are needed to decode the claims.
             if member.missing or member.id in self._exchanges.errors:
                 self._ask_third_party(member.id)
         peer = self._first_reachable(source, member.id)
@@ -195,8 +201,8 @@ class AntiEntropy:
         """Ask the other peers in turn, one per interval, in case TCP does not reach `member`."""
         reachable = self._quorum_tracker.reachable
         peers = [id for id in self._roster.others if id != member and reachable.get(id)]
-        if peers and self._now - self._asked >= self._pause:
-            self._asked = self._now
+        if peers and self._now - self._last_fallback >= self._pause:
+            self._last_fallback = self._now
             self._try(min(peers, key=lambda id: self._tried_at.get(id, float("-inf"))))
 
     def _first_reachable(self, *preferred: str) -> str | None:

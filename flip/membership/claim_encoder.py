@@ -42,7 +42,7 @@ class ClaimEncoder:
         self._data = data
         self._names = names
         self._fits = fits
-        self._former: dict[str, DataList] = {}
+        self._former: dict[str, DataList] = {}  # the former list of each system
         self._still_configured: set[str] = set()  # systems whose former list is in `data`
         # Whether the peers could read former lists; None unless the last body depends on that.
         self._assumed_support: bool | None = None
@@ -54,6 +54,8 @@ class ClaimEncoder:
 
     def switch(self, data: Lists, names: Lists, claims: Claims) -> None:
         """Apply a new configuration. A release can outlast several of them."""
+        # A system that has leftovers already keeps its former list. For the others, the list that
+        # was configured until now becomes the former one.
         releasing = unlisted(claims, self._data)
         kept = {system: former for system, former in self._former.items() if system in releasing}
         self._former = {system: DataList.of(listed) for system, listed in self._names.items()}
@@ -70,12 +72,13 @@ class ClaimEncoder:
         leftovers = unlisted(claims, self._data)
         renamed = all(self._is_renamed(system, names) for system, names in leftovers.items())
         most_by_name = MOST_RENAMED if renamed else MOST_NAMES
-        if sum(map(len, leftovers.values())) <= most_by_name:
+        leftover_count = sum(map(len, leftovers.values()))
+        if leftover_count <= most_by_name:
             body = encode_claims(claims, self._data)
             if not leftovers or self._fits(body):
                 return body
         self._assumed_support = self._is_supported()
-        if not self._assumed_support:
+        if not self._assumed_support:  # an older peer can read only names, however long
             return encode_claims(claims, self._data)
         former = {system: self._covering(system, names) for system, names in leftovers.items()}
         self._roster.lists.update((listed.digest, listed.points) for listed in former.values())

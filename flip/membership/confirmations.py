@@ -29,7 +29,7 @@ class _Confirmation:
     """A confirmation about the run `boot` of a member; None if no record was known."""
 
     boot: int | None
-    repeats: int = REPEATS
+    repeats: int = REPEATS  # how many more times the vote may be cast again
 
 
 class ConfirmationsMemory(Memory, frozen=True):
@@ -99,6 +99,7 @@ class Confirmations:
         """Return the confirmations, including those that were given to a peer."""
         confirmed = []
         for id in sorted(self._roster.confirmed - {self._roster.me}):
+            # One that was given to a peer is that peer's to reassert.
             confirmation = self._confirmations.get(id, _Confirmation(None, repeats=0))
             confirmed.append(
                 (id, self._roster[id].accused, confirmation.boot, confirmation.repeats)
@@ -118,13 +119,13 @@ class Confirmations:
         record = change.record
         if confirmation is None:
             return
-        if OPERATOR in change.votes:
+        if OPERATOR in change.votes:  # the confirmation still stands
             if confirmation.boot is None and record is not None:
                 confirmation.boot = record.boot
             return
-        returned = change.source == change.member
+        is_first_hand = change.source == change.member
         restarted = record is not None and confirmation.boot not in (None, record.boot)
-        if returned or restarted or not confirmation.repeats:
+        if is_first_hand or restarted or not confirmation.repeats:
             del self._confirmations[change.member]
             _log.info("{member} has returned and is no longer confirmed down", member=change.member)
             return

@@ -44,6 +44,8 @@ LOG_PAUSE = 10.0  # seconds between log lines about the same kind of problem
 SHOW_PAUSE = 1.0  # seconds between packets that send a member its own newer record
 # Seconds between jumps of the packet counter; each loses the packets that it overtakes.
 RENUMBERING_PAUSE = 1.0
+_LARGEST_INTEGER = 2**64 - 1  # that a message can carry
+_ARRAY_HEADER_GROWTH = 2  # bytes; the array of updates has a longer header if it has many entries
 
 Address = tuple[str, int]
 Answer = Callable[[str, Any], None]
@@ -63,8 +65,15 @@ def piggyback_room(max_packet: int, overhead: int, ids: Iterable[str]) -> int:
 def largest_message(ids: Iterable[str]) -> int:
     """Return the size in bytes of the largest message, excluding updates and lease messages."""
     longest = max(ids, key=lambda id: len(id.encode()))
-    largest = Ack(INCARNATIONS, 2**64 - 1, 2**64 - 1, longest, INCARNATIONS, (), 2**64 - 1)
-    return len(encode(largest)) + 2  # a longer array has a longer header
+    largest = Ack(
+        incarnation=INCARNATIONS,
+        digest=_LARGEST_INTEGER,
+        nonce=_LARGEST_INTEGER,
+        target=longest,
+        target_incarnation=INCARNATIONS,
+        challenge=_LARGEST_INTEGER,
+    )
+    return len(encode(largest)) + _ARRAY_HEADER_GROWTH
 
 
 class GossipProtocol(DatagramProtocol):
@@ -150,12 +159,12 @@ class GossipProtocol(DatagramProtocol):
         else:
             self._seal.set_version(sender, OLDEST_VERSION)
         incarnation = member.incarnation
-        if message.incarnation < incarnation:
+        if message.incarnation < incarnation:  # the sender is behind what is known of it
             self._show_its_own_record(sender)
         if message.updates or message.incarnation > member.reported_incarnation:
             self._roster.merge(message.updates, sender)
             self._roster.witness(sender, message.incarnation)
-            incarnation = member.incarnation
+            incarnation = member.incarnation  # either call may have raised it
         if message.incarnation == incarnation:  # so the packet is from the member's current run
             self._seal.keep(sender, opened.boot)
         self._digests[sender] = message.digest
@@ -242,15 +251,16 @@ class GossipProtocol(DatagramProtocol):
             return
         message.incarnation = self._own.incarnation
         message.digest = self._roster.digest
-        size = len(encode(message)) + 2  # a longer array has a longer header
-        message.updates = self._piggyback(peer, max(0, size - self._largest_message))
+        size = len(encode(message)) + _ARRAY_HEADER_GROWTH
+        # The usual room for updates allows for a message of `_largest_message` bytes.
+        message.updates = self._piggyback(peer, taken=max(0, size - self._largest_message))
         self._write(peer, message)
 
     grant = send  # for lease messages
 
     def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
         """Return the updates for a packet to `peer`, in `taken` bytes less than the usual room."""
-        if len(self._roster.others) <= SMALL:
+        if len(self._roster.others) <= SMALL:  # a small cluster
             differs = self._digests.get(peer) != self._roster.digest
         else:
             # Most peers were last seen before the latest change, which is still on its way to them.

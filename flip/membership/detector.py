@@ -9,6 +9,9 @@ it. A probe that is *missed* leads to a vote only if this node had quorum throug
 peers answered it meanwhile (D3). The vote accuses the incarnation that was known when the probe
 began (D4). `Membership` drives the `Detector`; rules D1 to D10 and R9 are in
 docs/internals/design.md.
+
+A *sweep* probes a sample of other peers, to tell a member's failure from this node's own. A *large*
+cluster has more than `SMALL` peers.
 """
 
 from __future__ import annotations
@@ -63,9 +66,10 @@ class RestartGrace:
         self._changed = changed
         self._timers = Timers(clock)
         # By member: the boot ID of the run that ends, and the end of the grace period.
-        self._returning: dict[str, tuple[int, float]] = {}
+        self._grace_periods: dict[str, tuple[int, float]] = {}
 
     def __contains__(self, member: str) -> bool:
+        """Return whether a member is exempt, which it is for as long as its timer runs."""
         return self._timers.pending(self._changed, member)
 
     def restarts(self, member: str) -> bool:
@@ -73,7 +77,7 @@ class RestartGrace:
 
         Its new run may need this node for its quorum.
         """
-        _, deadline = self._returning.get(member, (0, -math.inf))
+        _, deadline = self._grace_periods.get(member, (0, -math.inf))
         return member in self or self._clock.seconds() < deadline
 
     def learn(self, change: Change) -> None:
@@ -85,17 +89,17 @@ class RestartGrace:
             return
         is_restarting = record.restart == RestartState.RESTARTING and change.state is State.ALIVE
         if not is_restarting:
-            boot, _ = self._returning.get(member, (record.boot, 0.0))
+            boot, _ = self._grace_periods.get(member, (record.boot, 0.0))
             new_run_is_joining = record.boot != boot and record.status == Status.JOINING
-            if not new_run_is_joining:
-                self._returning.pop(member, None)
+            if not new_run_is_joining:  # a joining run keeps its entry, for `restarts`
+                self._grace_periods.pop(member, None)
             if member in self:
                 self._timers.cancel(self._changed, member)
                 self._changed(member)
-        elif before is None or before.stamp != record.stamp:
+        elif before is None or before.stamp != record.stamp:  # a new announcement
             duration = self._duration()
             self._timers.start(duration, self._changed, member)
-            self._returning[member] = record.boot, self._clock.seconds() + duration
+            self._grace_periods[member] = record.boot, self._clock.seconds() + duration
             self._changed(member)
 
     def stop(self) -> None:
@@ -208,7 +212,7 @@ class Detector:
         self._shedding = LoadShedding(clock, roster, quorum_tracker, health)
         self._probes: dict[str, Probe] = {}
         self._rotation = Rotation(rng, roster)
-        self._early_vote_at: dict[str, float] = {}
+        self._early_vote_at: dict[str, float] = {}  # when `_vote_early` last accused each member
         self._restarted_at: dict[str, float] = {}  # when `_reprobe` last restarted each probe
         # The members that were due in the rotation while their probe had no tries left.
         self._probe_again: set[str] = set()
@@ -320,14 +324,20 @@ class Detector:
             self.probe_soon((id,))
 
     def pinged_by(self, id: str, response: int = 0) -> int:
-        """Handle a ping; return the challenge for its ack, or 0 for none."""
+        """Handle a ping; return the challenge for its ack, or 0 for none.
+
+        Only the pings of this node's predecessor matter, and only if every round probes all peers.
+        They time this node's rounds, and replace its probes of that peer (see `rounds.py`).
+
+        :param response: the challenge that the ping returns, or 0.
+        """
         others = self._roster.others
         rounds = self._rounds
         per_round = self._config.current.ping_per_interval
         round_covers_all = len(others) <= per_round
         if id != rounds.predecessor or not round_covers_all or not rounds.running:
             return 0
-        if len(others) > 1:
+        if len(others) > 1:  # a pair has only one exchange per interval
             rounds.stagger()
         if not self._is_calm():
             self._passive.stop()
@@ -371,7 +381,7 @@ class Detector:
         if id in self._probes or id not in self._roster or self._roster.state(id) is State.LEFT:
             return False
         if id in self.grace:
-            self._sweep.ended(id, missed=False)
+            self._sweep.ended(id, missed=False)  # a sweep must not wait for this probe
             return False
         probe = Probe(
             self._clock,
@@ -381,7 +391,7 @@ class Detector:
             ping=self._transport.ping,
             ask_others=self._ask_others,
             doubt=self._start_sweep,
-            overdue=self._overdue(id, already=overdue),
+            overdue=self._ack_overdue_after(id, already=overdue),
             alert=in_rotation,
             once=self._shedding.pings_once(id, self._timeout),
         )
@@ -389,7 +399,7 @@ class Detector:
         probe.start().addCallback(self._ended, probe).addErrback(_log_failure)
         return True
 
-    def _overdue(self, id: str, *, already: bool) -> float:
+    def _ack_overdue_after(self, id: str, *, already: bool) -> float:
         """Return the seconds after which a missing ack is worth an extra try, or infinity.
 
         Every voter needs a probe of its own, so a failover waits for the last of them. If the
@@ -424,7 +434,7 @@ class Detector:
         if self._shedding.is_unknown(probe.target):
             return  # a peer that could reach it would have gossiped its record
         if self._shedding.sheds and probe.tries != TRIES - 1:
-            return  # the ack is probably queued here
+            return  # the ack is probably queued here, so only the last try but one asks helpers
         if not self._roster.present(probe.target):
             return  # already down by quorum: the member has to respond directly to return
         absent = self._roster.absent
@@ -448,7 +458,7 @@ class Detector:
             self._health.improve()
         elif verdict is Verdict.MISSED:
             self._missed(probe)
-        elif self._rounds.running:
+        elif self._rounds.running:  # a probe without a verdict is repeated
             self.probe_soon((probe.target,))
         if probe.target in self._probe_again:
             self._probe_again.discard(probe.target)
@@ -482,7 +492,9 @@ class Detector:
 
     def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:
         """Return whether enough other peers have replied to show that this node's network works."""
-        needed = min(self._quorum_tracker.needed_to_vote(witnessed=witnessed) - 1, OTHERS)
+        # `needed_to_vote` includes this node.
+        peers_needed = self._quorum_tracker.needed_to_vote(witnessed=witnessed) - 1
+        needed = min(peers_needed, OTHERS)
         return self._quorum_tracker.replies_since(since, other_than=suspect) >= needed
 
     def _vote(self, suspect: str, incarnation: int, witnessed: bool) -> None:
@@ -498,6 +510,7 @@ class Detector:
 
     def _sweep_candidates(self) -> list[str]:
         """Return the members worth sweeping: not seen recently, and not being probed."""
+        # A sweep starts after a third of the timeout, so this is about when the silence began.
         recently = self._clock.seconds() - self._timeout / 3
         left = self._roster.left
         last_direct_reply = self._quorum_tracker.last_direct_reply
@@ -542,7 +555,7 @@ class Detector:
     def _grace_changed(self, id: str) -> None:
         """Abort or start the probe of a member whose restart exemption began or ended."""
         if id in self._probes:
-            self._probes[id].stop()
+            self._probes[id].stop()  # `_ended` starts another, unless the member is exempt
         else:
             self.probe_soon((id,))
 
@@ -559,7 +572,7 @@ class Detector:
             self.probe_soon((id,))
         elif now - self._restarted_at.get(id, -self._timeout) >= self._timeout:
             self._restarted_at[id] = now
-            running.stop()
+            running.stop()  # `_ended` starts the next one
 
     def _vote_early(self, suspect: str) -> None:
         """Vote without a new probe, so that a delayed datagram cannot revive a dead member.

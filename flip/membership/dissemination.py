@@ -55,12 +55,14 @@ class Dissemination:
         """Adapt to the roster's current members and to `room` bytes per packet."""
         roster = self._roster
         self._room = room
+        # The most bytes that one voter adds to an update.
         self._longest_id = max(len(encode(id)) for id in (roster.me, *roster.others, *OUTSIDERS))
         self._most_sends = RETRANSMISSIONS * math.ceil(math.log2(len(roster) + 1))
         self._times_sent = {id: times for id, times in self._times_sent.items() if id in roster}
         self._fitting.clear()
 
     def _changed(self, change: Change) -> None:
+        """Queue a member's update as the newest."""
         self._times_sent.pop(change.member, None)
         self._times_sent[change.member] = 0
 
@@ -105,9 +107,8 @@ class Dissemination:
                     self._count_send(id)
                 continue
             if is_queued and size > self._room:
-                del self._times_sent[
-                    id
-                ]  # too large for any datagram; left to anti-entropy over TCP
+                # It is too large for any datagram, and is left to anti-entropy over TCP.
+                del self._times_sent[id]
             too_large += 1
             if too_large == PATIENCE:
                 break
@@ -125,7 +126,7 @@ class Dissemination:
         yielded = set(queued)
         if me not in yielded:
             yield me, False
-        start = self._rng.randrange(len(others))
+        start = self._rng.randrange(len(others))  # so that each packet has different members
         for id in chain(others[start:], others[:start]):
             member = self._roster[id]
             if id not in yielded and (member.record is not None or member.voters):
@@ -140,7 +141,7 @@ class Dissemination:
         """Return a member's update, reduced to fit one packet, and its size in bytes."""
         update = self._roster[id].update
         cached = self._fitting.get(id)
-        if cached is not None and cached[0] is update:
+        if cached is not None and cached[0] is update:  # a change replaces the `Update` object
             _, fitting, size = cached
         else:
             fitting, size = self._reduced(update)
@@ -201,7 +202,7 @@ class GossipBatcher:
         self._roster = roster
         self._gossip = gossip
         self._backoff = backoff
-        self._concerned: set[str] = set()
+        self._concerned: set[str] = set()  # the members that the next push must include
         self._last_push = float("-inf")
         self._timers = Timers(clock)
 

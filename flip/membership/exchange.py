@@ -5,6 +5,9 @@ sent.
 
 A node that gets no ack asks *helpers* to ping the target for it (`PingReq`). A helper relays the
 target's ack, or sends a *nack*, which shows that the helper itself is reachable.
+
+An ack may carry a *challenge*, a number that this node returns in its next ping to that peer. It
+saves the peer a probe of its own (`flip.membership.rounds`).
 """
 
 from __future__ import annotations
@@ -97,7 +100,7 @@ class Exchange:
             Ack: self._ack_received,
             PingReq: self._ping_req_received,
             Nack: self._nack_received,
-            Gossip: lambda sender, message: None,
+            Gossip: lambda sender, message: None,  # it has only updates, which are merged already
         }
 
     def ping(self, probe: Probe) -> None:
@@ -122,13 +125,14 @@ class Exchange:
         """
         direct_ack = self._quorum_tracker.last_direct_ack.get(member)
         any_ack = self._quorum_tracker.last_any_ack.get(member, 0.0)
-        if direct_ack is None or any_ack - direct_ack > self._timeout:
+        only_indirect = direct_ack is None or any_ack - direct_ack > self._timeout
+        if only_indirect:
             return succeed(None)
         ping = Probe(
             self._clock,
             member,
-            0,
-            self._timeout / 5,
+            accused=0,  # this probe never leads to a vote
+            duration=self._timeout / 5,
             ping=self.ping,
             ask_others=lambda probe: None,
             doubt=lambda probe: None,
@@ -216,6 +220,7 @@ class Exchange:
             return
         nonce = self._rng.getrandbits(63)
         self._indirect_counts[sender] += 1
+        # The nack is due after the time between two tries of a probe.
         self._timers.start(self._timeout / TRIES, self._send_nack, nonce)
         self._indirect_probes[nonce] = _IndirectProbe(
             sender, request.nonce, request.target, self._clock.seconds()

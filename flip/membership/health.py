@@ -67,7 +67,8 @@ class Health:
     def late(self, stall: float) -> None:
         """Record that the event loop was stalled for up to `stall` seconds."""
         now = self._seconds()
-        if now - self._lagged_at < 2 * self._calm:
+        lags_again_soon = now - self._lagged_at < 2 * self._calm
+        if lags_again_soon:
             self._calm = backoff(1, self._calm, LONGEST_CALM)  # doubles it
         else:
             self._calm = CALM
@@ -140,7 +141,7 @@ class LagMonitor:
 
     def _tick(self) -> None:
         now = self._clock.seconds()
-        if now - self._due <= LATE:
+        if now - self._due <= LATE:  # `check` records a greater lag
             self.lateness.add(max(0.0, now - self._due))
         self.check()
         self._due = now + self._period
@@ -149,7 +150,10 @@ class LagMonitor:
 def lag_period(config: Config) -> float:
     """Return the seconds between stall checks, chosen to coincide with the probe rounds."""
     interval = config.gossip_interval
+    # A stall is measured from the previous check, and one that exceeds the timeout voids all
+    # evidence. The period must therefore be well below the timeout.
     longest = min(1.0, config.ping_timeout * 2 / 3)
+    # Use the longest multiple of the interval, or else the longest whole fraction, that fits.
     if interval <= longest:
         return interval * math.floor(longest / interval)
     return interval / math.ceil(interval / longest)

@@ -15,6 +15,7 @@ TAG = b"flip"
 SEQUENCES = 1 << 16
 
 _HEADER = struct.Struct(">BBHHH4sQ")
+_ECHO_CODE = 0  # echo messages have no other
 _IPV4_HEADER = 20  # bytes, at least
 
 
@@ -30,8 +31,8 @@ class Kind(NamedTuple):
     summed: bool
 
 
-V4 = Kind(8, 0, summed=True)
-V6 = Kind(128, 129, summed=False)
+V4 = Kind(request=8, reply=0, summed=True)
+V6 = Kind(request=128, reply=129, summed=False)
 
 
 class EchoReply(NamedTuple):
@@ -44,10 +45,10 @@ class EchoReply(NamedTuple):
 def request(kind: Kind, identifier: int, sequence: int, nonce: int) -> bytes:
     """Build an echo request."""
     fields = identifier, sequence % SEQUENCES, TAG, nonce
-    without_checksum = _HEADER.pack(kind.request, 0, 0, *fields)
+    without_checksum = _HEADER.pack(kind.request, _ECHO_CODE, 0, *fields)
     if not kind.summed:
         return without_checksum
-    return _HEADER.pack(kind.request, 0, checksum(without_checksum), *fields)
+    return _HEADER.pack(kind.request, _ECHO_CODE, checksum(without_checksum), *fields)
 
 
 def read_reply(kind: Kind, packet: bytes) -> EchoReply | None:
@@ -55,7 +56,7 @@ def read_reply(kind: Kind, packet: bytes) -> EchoReply | None:
     if len(packet) != _HEADER.size or (kind.summed and checksum(packet) != 0):
         return None
     type_, code, _, identifier, _, tag, nonce = _HEADER.unpack(packet)
-    if (type_, code, tag) != (kind.reply, 0, TAG):
+    if (type_, code, tag) != (kind.reply, _ECHO_CODE, TAG):
         return None
     return EchoReply(identifier, nonce)
 

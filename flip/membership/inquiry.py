@@ -35,7 +35,8 @@ from flip.wire.messages import (
 )
 from flip.wire.seal import Seal
 
-# It changes nothing on the peer, and is answered for guests as well as for members.
+# This request changes nothing on the peer, so its numbers are placeholders.
+# It is answered for guests as well as for members.
 QUESTION = ConsensusRequest(0, 0, RequestType.TELL, 0, Ballot(0, 0, ""))
 
 
@@ -67,6 +68,7 @@ async def inquire(
     except SyncFailed:
         if not protocol.rejected:
             return None
+        # A daemon that still uses a revoked key rejects this node too, but does not count.
         checks = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
         started = [Deferred.fromCoroutine(check) for check in checks]
         has_revoked_key = await gatherResults(started, consumeErrors=True)
@@ -90,13 +92,14 @@ async def inquire(
 async def _has_key(reactor: Any, seal: Seal, peer: str, address: Address, key: bytes) -> bool:
     """Return whether the daemon at `address` still accepts a revoked key."""
     try:
-        protocol = await _connect(reactor, seal, address, 0.0)
+        protocol = await _connect(reactor, seal, address, pause=0.0)
     except ConnectError:
         return False
     protocol.send(peer, QUESTION, key)
     try:
         await protocol.message
     except RevokedKeyPacket as reply:
+        # A daemon that has revoked the key too also replies with it, but only to say so.
         return not _reports_revocation(reply.payload)
     except (SyncFailed, WireError):
         pass

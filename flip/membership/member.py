@@ -49,7 +49,8 @@ class Member:
         incarnation or that record's claims are unknown, or cannot be decoded yet.
     :ivar missing: the digests of the data lists that are needed to decode the claims.
     :ivar witnessed: the highest incarnation seen in a packet from the member itself; it voids older
-        votes even before the matching record arrives.
+        votes even before the matching record arrives. It is unrelated to the witness that breaks
+        a tie.
     :ivar accused: the incarnation against which `voters` have voted.
     :ivar fingerprint: this member's contribution to the roster's digest.
     :ivar update: the record, the body and the votes, as they are gossiped.
@@ -88,7 +89,10 @@ class Member:
 
     @property
     def outdated(self) -> bool:
-        """True if the record has a lower incarnation than the member's packets."""
+        """True if the record has a lower incarnation than the member's packets.
+
+        This concerns only the record, and not the member's configuration.
+        """
         return self.record is not None and self.record.incarnation < self.witnessed
 
     @property
@@ -110,7 +114,8 @@ def counted(votes: frozenset[str], servers: int, quorum: int) -> frozenset[str]:
 
     Older nodes cast it in clusters of any size, and it is relayed so that all digests agree.
     """
-    if WITNESS in votes and votes_needed(servers, quorum, witnessed=True) == quorum:  # no tie
+    # Without a tie, a witness does not lower the number of votes that nodes must cast.
+    if WITNESS in votes and votes_needed(servers, quorum, witnessed=True) == quorum:
         return votes - {WITNESS}
     return votes
 

@@ -65,7 +65,7 @@ class OwnRecord:
         self._must_exit = False
         self._exhausted = False  # an incarnation too high to refute has been logged
         self._raised(record.incarnation, frozenset())
-        self._declare(frozenset())
+        self._declare(concerns=frozenset())
         roster.subscribe(self._changed)
 
     def amend(
@@ -85,6 +85,8 @@ class OwnRecord:
         comparisons: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
+
+        A field that is None stays as it is. `Record` documents the fields.
 
         :param concerns: the members that should receive the new record first.
         """
@@ -135,12 +137,14 @@ class OwnRecord:
         return self._fits(Update(record.member, record, body, accused=record.incarnation))
 
     def _publish(self, concerns: frozenset[str], **changes: object) -> None:
+        """Declare the next version of the record, if `changes` alter any of its fields."""
         amended = msgspec.structs.replace(self.record, **changes)
         if amended != self.record:
             self.record = msgspec.structs.replace(amended, version=self.record.version + 1)
             self._declare(concerns)
 
     def _declare(self, concerns: frozenset[str]) -> None:
+        """Put the current record into the roster, and have it sent to `concerns` first."""
         self._roster.merge((Update(self.record.member, self.record, self._body),), self._roster.me)
         self._published(concerns)
 
@@ -156,6 +160,7 @@ class OwnRecord:
         record = me.record
         # A record that wins against this process's own was written by a different process.
         foreign = record if record is not None and supersedes(record, self.record) else None
+        # Its writer is alive if it has outbid this node's leap, or has this run's own boot ID.
         if foreign is not None and foreign.boot in self._superseded | {self.record.boot}:
             self._note_duplicate(foreign)
         seen = max(me.incarnation, me.accused)
@@ -168,6 +173,7 @@ class OwnRecord:
         if foreign.boot in self._duplicates:
             return
         self._duplicates.add(foreign.boot)
+        # `birth` is a run's first incarnation, so the later run has the greater one.
         self._must_exit = (self.record.birth, self.record.boot) > (foreign.birth, foreign.boot)
         self._duplicate_found(self._must_exit)
 
@@ -175,7 +181,7 @@ class OwnRecord:
         """Publish an incarnation above `seen`, by `LEAP` if `foreign` is from an unknown run."""
         leaps = foreign is not None and foreign.boot not in self._superseded
         incarnation = min(seen + (LEAP if leaps else 1), INCARNATIONS - 1)
-        if incarnation <= seen:
+        if incarnation <= seen:  # the counter is at its limit
             self._give_up(seen)
             return
         if foreign is not None:

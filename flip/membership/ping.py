@@ -32,8 +32,10 @@ IP_RECVERR = 11  # Linux, <linux/in.h>
 IPV6_RECVERR = 25  # <linux/in6.h>
 MSG_ERRQUEUE = 0x2000  # <linux/socket.h>
 _EXTENDED_ERROR = struct.Struct("=IBBBBII")  # struct sock_extended_err, <linux/errqueue.h>
+_CONTROL_BUFFER = 512  # bytes for the control messages of one error report
 _ERRORS = {(socket.IPPROTO_IP, IP_RECVERR), (socket.IPPROTO_IPV6, IPV6_RECVERR)}
 _NOT_PERMITTED = (errno.EPERM, errno.EACCES)
+# The errors of a kernel that lacks this type of socket.
 _NOT_KNOWN = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EPROTOTYPE, errno.ESOCKTNOSUPPORT)
 
 BURST = 64  # packets read per event-loop iteration; a raw socket receives all of the host's ICMP
@@ -97,13 +99,13 @@ def reported(opened: socket.socket) -> list[tuple[str, str]]:
     errors: list[tuple[str, str]] = []
     while True:
         try:
-            _, controls, _, address = opened.recvmsg(1024, 512, MSG_ERRQUEUE)
+            _, controls, _, address = opened.recvmsg(LARGEST, _CONTROL_BUFFER, MSG_ERRQUEUE)
         except OSError:  # the queue is empty, or this platform has none
             return errors
         for level, kind, data in controls:
             if (level, kind) in _ERRORS and len(data) >= _EXTENDED_ERROR.size:
-                number = _EXTENDED_ERROR.unpack_from(data)[0]
-                errors.append((asked(address), os.strerror(number)))
+                error_number, *_ = _EXTENDED_ERROR.unpack_from(data)
+                errors.append((asked(address), os.strerror(error_number)))
 
 
 def asked(address: tuple[Any, ...]) -> str:
@@ -144,8 +146,8 @@ class Pinger:
         self._reactor = reactor
         self._rng = rng
         self._opening = opening
-        self._answered: Answered | None = None
-        self._readers: dict[int, _IcmpReader] = {}
+        self._answered: Answered | None = None  # None unless started
+        self._readers: dict[int, _IcmpReader] = {}  # by address family
         self._pinged_addresses: set[str] = set()
         self._errors: dict[str, str] = {}  # last error per address, cleared by a reply
 
@@ -201,9 +203,8 @@ class Pinger:
 
         Reports can be forged, so they are only diagnostic. Reachability depends on replies alone.
         """
-        if (
-            address in self._pinged_addresses
-        ):  # a raw socket also receives errors for other processes
+        # A raw socket also receives errors for other processes.
+        if address in self._pinged_addresses:
             self._record_error(address, text)
 
     def _record_error(self, address: str, text: str) -> None:
@@ -271,7 +272,7 @@ class _IcmpReader:
                 packet, address = self._socket.recvfrom(LARGEST)
             except BlockingIOError:
                 return
-            except OSError:
+            except OSError:  # an ICMP error report is queued
                 self._read_reports()
                 return
             self._handle_packet(packet, asked(address))

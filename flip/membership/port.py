@@ -74,6 +74,10 @@ class GossipPort(Port):
             _log.failure("unexpected error while receiving a datagram")
 
     def _read(self) -> None:
+        """Fill the queue from the socket, and handle datagrams until the time slice is over.
+
+        The first `LEAST` datagrams have until `LONGEST`. The rest waits for the next iteration.
+        """
         waiting = self._waiting
         protocol = self.protocol
         now = self._seconds()
@@ -230,7 +234,11 @@ class MarkingConnector:
 
 
 class NodeSockets:
-    """The UDP and TCP sockets of a running node."""
+    """The UDP and TCP sockets of a running node.
+
+    :param gossip: receives the datagrams.
+    :param states: accepts the TCP connections.
+    """
 
     def __init__(self, reactor: Any, gossip: DatagramProtocol, states: Factory) -> None:
         self._reactor = reactor

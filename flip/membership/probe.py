@@ -71,8 +71,8 @@ class Probe:
         self._ping = ping
         self._ask_others = ask_others
         self._on_suspicion = doubt
-        self.tries = 0
-        self._nudged = False
+        self.tries = 0  # regular pings so far; extra ones do not count
+        self._nudged = False  # `nudge` has sent a ping since the last try
         self._verdict: Deferred[Verdict] = Deferred()
         self.began = clock.seconds()
         self._deadline = self.began + duration
@@ -99,7 +99,7 @@ class Probe:
         """Send the first ping; return a Deferred that fires with the verdict and never fails."""
         if self.once:
             self._slot = TRIES  # skip all retries
-        if self._overdue < self._try_interval:
+        if self._overdue < self._try_interval:  # otherwise the first retry comes sooner
             self._timer = self._clock.callLater(self._overdue, self._extra_try)
         else:
             self._schedule()
@@ -127,7 +127,8 @@ class Probe:
     def _schedule(self) -> None:
         """Set the timer to the next try or the deadline; tries missed in a stall are skipped."""
         now = self._clock.seconds()
-        self._slot = max(self._slot, int((now - self.began) / self._try_interval)) + 1
+        current_slot = int((now - self.began) / self._try_interval)
+        self._slot = max(self._slot, current_slot) + 1
         if self._slot < TRIES:
             due = self.began + self._slot * self._try_interval
             self._timer = self._clock.callLater(max(0.0, due - now), self._retry)
@@ -164,12 +165,11 @@ class Probe:
 
     def _expire(self) -> None:
         # A local stall that overran the deadline or skipped tries says nothing about the target.
-        # Acks may be waiting in the socket, which the reactor reads before the next zero-delay
-        # call.
         late = self._clock.seconds() - self._deadline > LATE
         ran_on_time = self.tries >= ENOUGH and not late
         valid = not self._faulty and (self.once or ran_on_time)
         verdict = Verdict.MISSED if valid else Verdict.UNJUDGED
+        # Acks may be waiting in the socket, which the reactor reads before a zero-delay call.
         self._timer = self._clock.callLater(0, self._end, verdict)
 
     def _end(self, verdict: Verdict) -> None:

@@ -48,13 +48,14 @@ def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
     """
     servers = len(config.servers)
     witness = None if config.witness is None else witnessed
+    # This mirrors `Detector._others_replied`, but counts the voter too.
     nodes_to_hear = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
-    return voters >= max(
-        nodes_to_hear, votes_needed(servers, config.quorum, witnessed=bool(witness))
-    )
+    votes_to_cast = votes_needed(servers, config.quorum, witnessed=bool(witness))
+    return voters >= max(nodes_to_hear, votes_to_cast)
 
 
 def _needed(servers: int, quorum: int, witnessed: bool | None, confirmed: int) -> int:
+    """Return the members needed for quorum; `witnessed` is None for a node without a witness."""
     # Both sides of a partition count a member that is confirmed down, so a side that reaches only
     # half with it is a minority of the others, and not in a tie.
     return nodes_needed(servers, quorum, witnessed=witnessed and not confirmed)
@@ -69,7 +70,8 @@ class QuorumTracker:
     :param seconds: the monotonic clock.
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
         None without witnesses. A witness only breaks an exact tie.
-    :ivar round_trips: round-trip times of direct pings.
+    :ivar quorum_since: when this node last gained quorum.
+    :ivar round_trips: statistics of the round-trip times of all direct pings.
     :ivar round_trip: each member's latest round-trip time, with outliers damped.
     :ivar known_down: the members that were down before a graceful restart, until this run is ready.
     """
@@ -94,14 +96,16 @@ class QuorumTracker:
         self.quorum_since = self.epoch
         self.reachable: dict[str, bool] = {}  # the latest result; no entry if there is none
         self.known_down: frozenset[str] = frozenset()
-        # These three hold the send time of the newest request that was answered.
+        # These three hold the send time of the newest request that was answered. An ack shows that
+        # its member is reachable; a helper's nack only shows that this node's network works.
         self.last_direct_ack: dict[str, float] = {}  # direct ack to a ping
         self.last_direct_reply: dict[str, float] = {}  # any direct reply
         self.last_any_ack: dict[str, float] = {}  # direct or indirect
         self.silent_since: dict[str, float] = {}  # the first of consecutive missed probes
         self._reached_observers: list[Callable[[str], None]] = []
-        self._missed_at: dict[str, float] = {}  # the first failed probe begun with quorum
-        self._synced_at: dict[str, float] = {}
+        # The end of its first failed probe that began with quorum; `grace` counts from there.
+        self._missed_at: dict[str, float] = {}
+        self._synced_at: dict[str, float] = {}  # when it last had the same state as this node
         self._discovered_at = -math.inf  # when a member was last seen for the first time
         roster.subscribe(self._changed)
 
@@ -238,6 +242,7 @@ class QuorumTracker:
         before = self.has_quorum, self.ready
         needed = self.needed(witnessed=self.witnessed(self.epoch))
         most_missing = len(self._roster) - needed
+        # Gaining quorum takes fresh acks; keeping it only takes few enough failed probes.
         has_quorum = self._reaches_quorum(needed) and len(self._out_of_reach) <= most_missing
         if has_quorum and not self.has_quorum:
             self.quorum_since = self._seconds()
@@ -279,9 +284,10 @@ class QuorumTracker:
             return True
         confirmed = self._roster.confirmed
         fresh = {id for id, sent in self.last_direct_ack.items() if sent >= self.epoch} | confirmed
-        return len(fresh) >= needed - 1
+        return len(fresh) >= needed - 1  # `needed` includes this node
 
     def _has_synced(self, needed: int) -> bool:
+        """Return whether the peers synchronized in this epoch make up `needed` with this node."""
         synced = {id for id, at in self._synced_at.items() if at >= self.epoch}
         return len(synced | self._roster.confirmed) >= needed - 1
 

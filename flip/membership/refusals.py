@@ -86,7 +86,7 @@ class Refusals:
         self._quorum_tracker = quorum_tracker
         self._changed = changed
         self._witness_reached = reached
-        self._reactions: dict[str, Reaction] = {}
+        self._reactions: dict[str, Reaction] = {}  # only of the peers that refuse; never YIELDS
         self._asked: dict[str, float] = {}  # by peer: the start of the latest inquiry
         self._concluded: dict[str, float] = {}  # the start of the latest one that has ended
         self._pending: list[Deferred[Reaction | None]] = []
@@ -165,10 +165,11 @@ class Refusals:
 
     def _start_rounds(self) -> None:
         if self._running and not self._loop.running and (self._may_need_witness or self._reactions):
-            self._loop.start(self._timeout / TRIES, now=False)
+            self._loop.start(self._timeout / TRIES, now=False)  # as often as a probe retries
 
     def _opponents(self) -> list[str]:
         """Return the peers that this starting node would outvote with its witness."""
+        # A witness gives no quorum while a member is confirmed down.
         if not self._may_need_witness or self._roster.confirmed:
             return []
         silent = [id for id in self._roster.others if not self._quorum_tracker.reachable.get(id)]
@@ -201,8 +202,9 @@ class Refusals:
         began = self._reactor.seconds()
         self._asked[peer] = began
         address = server.ip, server.port
+        pause = timeout / TRIES  # before the inquiry's last byte
         inquiry = Deferred.fromCoroutine(
-            inquire(self._reactor, self._seal, peer, address, timeout / TRIES, self.removed)
+            inquire(self._reactor, self._seal, peer, address, pause, self.removed)
         )
         self._pending.append(inquiry)
         limit = self._reactor.callLater(timeout, inquiry.cancel)
@@ -223,7 +225,7 @@ class Refusals:
         if began < self._concluded.get(peer, began):
             return  # a later inquiry has already ended
         self._concluded[peer] = began
-        if reaction is Reaction.YIELDS:
+        if reaction is Reaction.YIELDS:  # that helps only a node that reaches its witness
             reaction = None if self._has_witness else Reaction.ANSWERS
         # Outside a tie, an answer is normal: an invited node gets one before it is a member.
         normal = reaction is Reaction.ANSWERS and peer not in self._opponents()

@@ -78,10 +78,12 @@ class Roster:
         self._set_members(servers)
         # By member: the incarnation that was voted down under an earlier quorum.
         self._former_quorum: dict[str, int] = {}
+        # `_queue_change` keeps these four sets in step with the members, so every change of a
+        # member must end there.
         self.left: set[str] = set()
         self.confirmed: set[str] = set()
         self.absent: set[str] = set()
-        self._unread: set[str] = set()
+        self._unread: set[str] = set()  # see `unread`
         self._observers: list[Callable[[Change], None]] = []
         self._voted_down_observers: list[Callable[[], None]] = []
         self._undelivered: deque[Change] = deque()
@@ -185,9 +187,10 @@ class Roster:
         ):
             return State.LEFT
         votes = member.votes
-        if votes and (self._enough(votes) or self._former_quorum.get(id) == member.accused):
-            return State.DOWN
-        return State.PROBABLY_DOWN if votes else State.ALIVE
+        if not votes:
+            return State.ALIVE
+        is_voted_down = self._enough(votes) or self._former_quorum.get(id) == member.accused
+        return State.DOWN if is_voted_down else State.PROBABLY_DOWN
 
     def _enough(self, votes: frozenset[str]) -> bool:
         return enough(counted(votes, len(self), self.quorum), self.quorum)
@@ -197,7 +200,10 @@ class Roster:
         return id not in self.absent
 
     def witness(self, sender: str, incarnation: int) -> None:
-        """Record the incarnation carried by an authenticated packet from `sender`."""
+        """Record the incarnation carried by an authenticated packet from `sender`.
+
+        This is unrelated to the witness that breaks a tie.
+        """
         member = self._members[sender]
         if incarnation > member.reported_incarnation:
             before = self._snapshot(member)
@@ -256,6 +262,7 @@ class Roster:
         self.lists = {digest: points for digest, points in self.lists.items() if digest in used}
 
     def _merge_one(self, member: Member, update: Update, source: str) -> None:
+        """Merge the record first: it decides which claims match, and which votes are refuted."""
         previous = member.update
         before = self._snapshot(member)
         voters_before = member.voters
@@ -265,7 +272,7 @@ class Roster:
             same_run = member.record is not None and member.record.boot == record.boot
             member.record = record
             earlier_features = member.features if same_run else 0
-            member.features = record.features | earlier_features
+            member.features = record.features | earlier_features  # older nodes relay none
         self._merge_claims(member, update.claims)
         self._merge_votes(member, update)
         if member.voters is not voters_before and member.voters != voters_before:
@@ -338,10 +345,12 @@ class Roster:
     def _refingerprint(self, member: Member) -> None:
         # Claims are covered by their hash in the record, so two nodes have equal digests even if
         # one has yet to fetch a large body.
+        # Only the fields that every version has are hashed, so that all versions agree.
         fields = member.record.first_fields if member.record is not None else None
         content = encode((member.id, fields, member.accused, member.update.voters))
         hashed = hashlib.blake2b(content, digest_size=8).digest()
         fingerprint = int.from_bytes(hashed, "big")
+        # The digest is the XOR of all fingerprints, so this replaces the old one with the new.
         self.digest ^= member.fingerprint ^ fingerprint
         member.fingerprint = fingerprint
 

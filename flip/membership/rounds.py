@@ -73,7 +73,8 @@ class PassiveMonitor:
         age = now - self._sent
         self.stop()
         # A response may confirm that a peer is reachable, but never outweighs a failed probe.
-        if answered and age < interval + timeout and self._quorum_tracker.reachable.get(peer):
+        is_fresh = age < interval + timeout
+        if answered and is_fresh and self._quorum_tracker.reachable.get(peer):
             self._quorum_tracker.responded(peer, self._sent)
             self.peer = peer
             # The limit damps outliers, and the pings that are not part of a round.
@@ -89,7 +90,8 @@ class PassiveMonitor:
 
     def switch(self, predecessor: str | None, interval: float, timeout: float) -> None:
         """Apply a new configuration; the wait for a ping continues if the predecessor remains."""
-        if self._challenge is None or self._challenge[0] != predecessor:
+        challenged_peer, _ = self._challenge or (None, 0)
+        if challenged_peer is None or challenged_peer != predecessor:
             self.stop()
         elif self._timer is not None:
             left = self._sent + self._period(interval, timeout) - self._clock.seconds()
@@ -110,7 +112,9 @@ class PassiveMonitor:
 
     def _tolerance(self, timeout: float) -> float:
         """Return the seconds by which a ping may be late."""
-        return min(timeout / TRIES, max(timeout / PROMPT, DEVIATIONS * self._jitter))
+        shortest = timeout / PROMPT
+        longest = timeout / TRIES  # the time between two tries of a probe
+        return min(longest, max(shortest, DEVIATIONS * self._jitter))
 
     def _expire(self, peer: str) -> None:
         self.peer = None
@@ -178,7 +182,7 @@ class RoundTimer:
         self._shifted = shifted
         self._loop = repeating(clock, step, "the probe rotation")
         self._timers = Timers(clock)
-        self._last_ping = -math.inf
+        self._last_ping = -math.inf  # when the predecessor last pinged this node
         self._form_ring()
         roster.subscribe(self._changed)
 
@@ -224,12 +228,13 @@ class RoundTimer:
         if began is None or self._place == 0:  # the first node of the ring sets the phase
             return
         now = self._clock.seconds()
-        distance = interval / self._ring_size
+        distance = interval / self._ring_size  # from the predecessor's round to this node's
         previous = self._last_ping
         self._last_ping = now
         # Only the pings of a round are an interval apart; retries and triggered probes are not.
         if abs(now - previous - interval) > JITTER * distance:
             return
+        # The next round should begin at `now + distance`, and rounds count from `began`.
         phase_error = (now + distance - began) % interval
         if min(phase_error, interval - phase_error) > 2 * JITTER * distance:
             self.restart_in(distance)
@@ -244,4 +249,5 @@ class RoundTimer:
         self._ring_size = len(ring)
         self._place = ring.index(roster.me)
         has_predecessor = self._place > 0 or len(ring) > 2
+        # The predecessor of the first node is the last one.
         self.predecessor = ring[self._place - 1] if has_predecessor else None

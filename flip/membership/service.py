@@ -96,10 +96,10 @@ class SilentPeers:
         since = membership.quorum_tracker.silent_since
         silent = [id for id in roster.others if id in since or not roster.present(id)]
         return SilentPeersMemory(
-            tuple(roster[id].update for id in silent),
-            tuple(id for id in silent if roster.state(id) is State.DOWN),
-            dict(since),
-            dict(membership.sync.errors),
+            updates=tuple(roster[id].update for id in silent),
+            down=tuple(id for id in silent if roster.state(id) is State.DOWN),
+            silent_since=dict(since),
+            sync_errors=dict(membership.sync.errors),
             witness_missing=membership.witness is not None and membership.witness.missing,
             was_ready=not membership.refusals.starting,
             was_settled=membership.ready,
@@ -121,7 +121,7 @@ class SilentPeers:
             membership.refusals.ready()
         if memory.was_settled:
             membership.quorum_tracker.known_down = frozenset(memory.down)
-        for update in memory.updates:
+        for update in memory.updates:  # before the merge, which derives the states
             if update.member in memory.down:
                 roster.keep_down(update.member, update.accused)
         roster.merge(memory.updates, PREVIOUS_RUN)
@@ -144,6 +144,8 @@ class Membership(Service):
     :param boot: the random boot ID of this run.
     :param raised: called with each new incarnation before it is published.
     :param echo: pings the witnesses, if any are configured.
+    :ivar health: how slow this node itself is; it is unrelated to health checks.
+    :ivar own: the writer of this node's record.
     """
 
     name = "membership"
@@ -161,7 +163,7 @@ class Membership(Service):
         echo: Echo | None = None,
     ) -> None:
         self.config = config
-        self._active = ConfigHolder(config)
+        self._active = ConfigHolder(config)  # the same, for the detector and anti-entropy
         self._reactor = reactor
         self._rng = rng
         self._raised = raised
@@ -182,8 +184,8 @@ class Membership(Service):
             seal,
             self.roster,
             self.quorum_tracker,
-            self.judge,
-            self._witness_replied,
+            changed=self.judge,
+            reached=self._witness_replied,
         )
         self.confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
@@ -198,6 +200,7 @@ class Membership(Service):
             self.quorum_tracker,
             config.ping_timeout,
             keeps_up=lambda: self.health.keeps_up,
+            # The detector needs the exchange, so it does not exist yet.
             asked_about=lambda member: self.detector.asked_about(member),
             heard_from=lambda member: self.detector.heard_from(member),
             acked=self._acked,
@@ -246,18 +249,19 @@ class Membership(Service):
         # A faulty peer may have driven the journal's incarnation up to the limit.
         birth = min(birth, INCARNATIONS - 1)
         record = Record(
-            config.id,
-            birth,
-            0,
-            Status.JOINING,
-            birth,
-            boot,
-            config.digest,
-            config.config_version,
+            member=config.id,
+            incarnation=birth,
+            version=0,
+            status=Status.JOINING,
+            birth=birth,
+            boot=boot,
+            config_digest=config.digest,
+            config_version=config.config_version,
             protocol=PROTOCOL_VERSION,
             restart=RestartState.SUPPORTED.value,
             features=_features(),
         )
+        # This comes last: it publishes the first record, to which the parts above react.
         self.own = OwnRecord(
             self.roster,
             record,
@@ -334,6 +338,8 @@ class Membership(Service):
         before = self.config
         self.config = config
         self._seal.switch(keys, config.servers, self._guests)
+        # The parts below read the new members from the roster, so it switches first. The
+        # detector sends probes, so it follows the parts that have the addresses and the timeout.
         self.roster.switch(config.servers, config.quorum, _lists(config))
         if config.witness != before.witness:
             self._replace_witnesses(config, echo)
@@ -442,7 +448,7 @@ class Membership(Service):
             self.protocol.gossip(peer)
 
     def _pinged(self, peer: str, response: int) -> int:
-        self.lag_monitor.check()
+        self.lag_monitor.check()  # a ping that waited during a stall must not count as fresh
         return self.detector.pinged_by(peer, response)
 
     def _acked(self, peer: str) -> None:

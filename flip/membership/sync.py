@@ -107,20 +107,20 @@ class Sync(Factory):
         self._reachable = reachable
         self._learnt = learnt
         self._dropped = dropped
-        self._running: dict[str, Deferred[None]] = {}
+        self._exchanges: dict[str, Deferred[None]] = {}  # by peer: those that this node started
         self._accepted: dict[SyncProtocol, Address] = {}  # oldest first
         self._stopped = False
 
     @property
     def busy(self) -> bool:
         """True while a state exchange that this node started is in progress."""
-        return bool(self._running)
+        return bool(self._exchanges)
 
     def begin(self, peer: str) -> None:
         """Start a state exchange with `peer`, unless one is in progress."""
-        if peer not in self._running and not self._stopped:
+        if peer not in self._exchanges and not self._stopped:
             done = Deferred.fromCoroutine(self._exchange(peer))
-            self._running[peer] = done
+            self._exchanges[peer] = done
             done.addCallbacks(
                 lambda _: self._succeeded(peer), lambda failure: self._failed(peer, failure)
             ).addErrback(lambda error: _log.failure("cannot finish a state exchange", error))
@@ -128,7 +128,7 @@ class Sync(Factory):
     def stop(self) -> None:
         """Abort state exchanges and inbound connections, and refuse new ones."""
         self._stopped = True
-        for done in list(self._running.values()):
+        for done in list(self._exchanges.values()):
             done.cancel()
         for protocol in list(self._accepted):
             protocol.abort()
@@ -139,12 +139,12 @@ class Sync(Factory):
         for by_peer in (self.errors, self.last):
             for peer in by_peer.keys() - addresses.keys():
                 del by_peer[peer]
-        for peer in self._running.keys() - addresses.keys():
-            self._running[peer].cancel()
+        for peer in self._exchanges.keys() - addresses.keys():
+            self._exchanges[peer].cancel()
 
     def give_up(self) -> None:
         """Abort state exchanges and inbound connections without errors, but allow new ones."""
-        self.stop()
+        self.stop()  # `_failed` records no error while `_stopped` is set
         self._stopped = False
 
     def buildProtocol(self, addr: IAddress | None) -> SyncProtocol | None:
@@ -190,7 +190,7 @@ class Sync(Factory):
         sender, message = received
         if isinstance(message, ConsensusRequest) and self.answers is not None:
             return self.answers(sender, message).addCallback(self._respond, sender, protocol)
-        if sender not in self._roster:
+        if sender not in self._roster:  # a guest may send only consensus requests
             raise UnknownSender(f"({sender} is not a member yet)")
         if not isinstance(message, SyncRequest):
             raise MalformedPacket(f"(unsolicited response from {sender})")
@@ -230,6 +230,7 @@ class Sync(Factory):
     async def _exchange(self, peer: str) -> None:
         """Send this node's state to `peer`, and merge the state and data lists that it returns."""
         nonce = self._rng.getrandbits(63)
+        # These lists of data points are needed to decode some members' claims.
         wanted = tuple(sorted(self._roster.missing_lists))
         request = SyncRequest(self._incarnation, nonce, self._full_state(), wanted)
         message = await self._round_trip(peer, request)
@@ -289,10 +290,10 @@ class Sync(Factory):
         for start in range(SHARE, len(updates), SHARE):
             await self._yield_to_reactor(sender)
             self._roster.merge(updates[start : start + SHARE], sender)
-        self._roster.witness(sender, message.incarnation)
+        self._roster.witness(sender, message.incarnation)  # records the sender's incarnation
 
     def _succeeded(self, peer: str) -> None:
-        del self._running[peer]
+        del self._exchanges[peer]
         if peer not in self._addresses:
             return
         self.last[peer] = self._clock.seconds()
@@ -301,7 +302,7 @@ class Sync(Factory):
         self._learnt(peer)
 
     def _failed(self, peer: str, failure: Failure) -> None:
-        del self._running[peer]
+        del self._exchanges[peer]
         if self._stopped or peer not in self._addresses:
             return
         error = failure.value
@@ -334,7 +335,7 @@ class SyncProtocol(Int32StringReceiver):
     authenticated.
     """
 
-    MAX_LENGTH = CHUNK + 1024
+    MAX_LENGTH = CHUNK + 1024  # with room for the flag and the overhead of encryption
     transport: ITCPTransport | None
 
     def __init__(self, clock: IReactorTime, seal: Seal) -> None:

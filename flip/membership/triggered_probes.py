@@ -99,7 +99,7 @@ class ProbeRateLimiter:
     def __init__(self, clock: IReactorTime, start: Callable[[str], bool]) -> None:
         self._clock = clock
         self._start = start
-        self._queue: OrderedDict[str, None] = OrderedDict()
+        self._queue: OrderedDict[str, None] = OrderedDict()  # an ordered set
         self._tokens = float(BURST)
         self._refilled_at = clock.seconds()
         self._slowed_at = self._refilled_at
@@ -151,9 +151,11 @@ class ProbeRateLimiter:
             member, _ = self._queue.popitem(last=False)
             self._tokens -= 1
             if not self._start(member):
-                self._tokens += 1
+                self._tokens += 1  # the member needed no probe
         if self._queue:
-            self._timers.ensure(max(BURST / RATE / 2, 1 / self.rate), self._drain)
+            # Wait for at least one token; at the full rate, for half a burst.
+            half_burst = BURST / RATE / 2
+            self._timers.ensure(max(half_burst, 1 / self.rate), self._drain)
 
 
 class PeerSearch:

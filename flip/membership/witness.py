@@ -152,17 +152,21 @@ class Witnesses:
         self._update()
         # With a timeout of two intervals, the next round would be too late to replace a lost ping.
         halfway = self._interval / 2
-        if self.reached() and self._newest + self._timeout < now + self._interval + halfway:
+        expires_soon = self._newest + self._timeout < now + self._interval + halfway
+        if self.reached() and expires_soon:
+            # `ask` skips this round's ping if it has sent one within `PAUSE`, so that one counts.
             self._timers.start(halfway, self._retry, now - PAUSE)
 
     def _retry(self, since: float) -> None:
+        """Ping again, unless a ping sent since `since` has been answered."""
         if not self.reached(since):
             self.ask()
 
     def _count_misses(self) -> None:
+        """Count this round's pings as missed until they are answered; report a silent witness."""
         for address, missed in self._missed.items():
             self._missed[address] = missed + 1
-            if missed == LOST_PINGS and not self.missing:
+            if missed == LOST_PINGS and not self.missing:  # `_update` reports the loss of all
                 _log.warn(
                     "witness {address} has stopped responding; check it, or remove it from"
                     " 'witness'",
