@@ -42,14 +42,17 @@ def muted(node: NodeParts) -> list[str]:
 def yielded(node: NodeParts) -> dict[str, list[str]]:
     """Return, by system, the data points that the peer serves although gossip fails (R12)."""
     if not node.membership.has_quorum:
-        return {}  # they then stay yielded without proofs
+        return {}  # they then stay yielded even if the peer no longer proves that it serves
     return by_system(sorted(node.reconciler.cluster_view.yielded))
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms for VIPs that answer although they should not, and the reverse."""
-    if message := next(filter(None, (gate.problem for gate in _gates(node))), None):
-        yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
+    for gate in _gates(node):
+        if message := gate.problem:
+            yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
+            break  # the alarm has no subject, so there can be only one
+    # Both nodes raise this alarm: the one that has kept its VIPs, and the one that has yielded.
     kept = node.addresses.proofs.kept() if node.addresses else ()
     for name in sorted({*kept, *yielded(node)}):
         text = (

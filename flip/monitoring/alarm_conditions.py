@@ -37,8 +37,10 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
     if (mismatch := node.reconciler.config_mismatch).alarm:
         yield Alarm(AlarmCode.CONFIG_MISMATCH, mismatch.alarm, action=mismatch.remedy)
     if node.consensus is not None:
+        # These peers run a release that is too old for the active settings.
         for id, message in outdated(node.membership.roster, node.consensus.shared):
             yield Alarm(AlarmCode.NODE_OUTDATED, message, id)
+    # Only the first of these three is raised.
     if node.consensus is not None and node.consensus.alarm is not None:
         yield node.consensus.alarm
     elif (refused := node.membership.refusals.alarm) is not None:
@@ -50,9 +52,8 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
 
 def _eligibility(node: NodeParts) -> Iterator[Alarm]:
     for name, message in node.reconciler.no_healthy_node.alarms.items():
-        promote = (
-            "Promote a node, or fix the primary" if name in node.reconciler.roles.states else None
-        )
+        has_role_check = name in node.reconciler.roles.states
+        promote = "Promote a node, or fix the primary" if has_role_check else None
         yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name, promote)
     yield from node.reconciler.roles.alarms()
     for name, system in node.reconciler.systems.items():
@@ -96,12 +97,12 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         cause = f"left over from an earlier configuration; {error}"
         yield _release_failed(name, datum, cause, "it may still be active here")
     for name, reconciler in node.reconciler.systems.items():
-        permit = node.lease_client.permits.get(name)
+        permit = node.lease_client.permits.get(name)  # None unless the system needs leases
         threshold = RELEASE_FAILURES if permit is None else 1  # a lease leaves no time to retry
         for datum, holding in reconciler.holdings.items():
             if holding.failures < threshold:
                 continue
-            # With a fence, the host is reset before a peer can serve.
+            # With a `fence`, the watchdog device resets the host before a peer can serve.
             if permit is not None and permit.lapsed(datum) and reconciler.system.fence is None:
                 yield _lease_expired(name, datum, holding.error)
             elif holding.phase is Phase.RELEASING:

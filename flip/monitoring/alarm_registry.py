@@ -30,6 +30,7 @@ EVENT_KINDS = {
     AlarmCode.ADDRESS_UNMANAGED: "addresses",
     AlarmCode.ROUTE_FAILED: "addresses",
 }
+# The kinds among those that are also recorded when the alarm ends.
 ALSO_WHEN_CLEARED = frozenset({"guard", "addresses"})
 
 _Key = tuple[AlarmCode, str]  # an alarm's code and subject
@@ -60,7 +61,7 @@ class AlarmRegistry:
         self._reported: dict[_Key, Alarm] = {}  # raised with `set`
         self._published: dict[_Key, Alarm] = {}  # active at the last `publish`
         self._inherited: dict[_Key, Alarm] = {}  # from the previous run, and not raised again yet
-        self._inherited_until = 0.0
+        self._inherited_until = 0.0  # the time after which those count as cleared
         self._timers = Timers(clock)
         journal.on_event(self._schedule)
 
@@ -80,7 +81,8 @@ class AlarmRegistry:
             alarm = self._reported[code, subject] = Alarm(code, message, subject)
             _log.critical("{text} [{code}]", text=str(alarm), code=code.value)
             inherited = self._inherited.get((code, subject))
-            if kind is not None and (inherited is None or inherited.message != message):
+            already_recorded = inherited is not None and inherited.message == message
+            if kind is not None and not already_recorded:
                 self._note(kind, message, alarm)
         self._schedule()
 
@@ -95,9 +97,8 @@ class AlarmRegistry:
             by_code[alarm.code].append(alarm)
         for code, alarms in by_code.items():
             if len(alarms) > LISTED:
-                alarms[LISTED:] = [
-                    Alarm(code, quantity(len(alarms) - LISTED, f"more {code} alarm"), "*")
-                ]
+                summary = quantity(len(alarms) - LISTED, f"more {code} alarm")
+                alarms[LISTED:] = [Alarm(code, summary, subject="*")]
         return [alarm for alarms in by_code.values() for alarm in alarms]
 
     def publish(self) -> None:
@@ -133,7 +134,7 @@ class AlarmRegistry:
         alarms = (
             Alarm(codes[code], message, subject, system)
             for code, message, subject, system in memory.alarms
-            if code in codes
+            if code in codes  # the previous run may have been a newer version
         )
         self._inherited = {(alarm.code, alarm.subject): alarm for alarm in alarms}
         self._inherited_until = self._clock.seconds() + REDISCOVERY

@@ -57,7 +57,7 @@ def arrivals(
     """
     membership = node.membership
     served: set[Point] = set()
-    started: dict[Point, str] = {}
+    started: dict[Point, str] = {}  # held but unconfirmed, each with its owner
     wanted = set(points)
     for id in owners:
         owner = server_view(node, membership.roster[id])
@@ -70,7 +70,7 @@ def arrivals(
         responded = membership.quorum_tracker.last_any_ack.get(id, -math.inf)
         if held and id != node.config.id and responded < since:
             membership.detector.probe_soon([id])
-        elif owner.absence is None:
+        elif owner.absence is None:  # it is active, and neither restarting nor shutting down
             defects = owner.impairments.defects
             held -= defects.unanswered | defects.missing | defects.failing
             unconfirmed = _unconfirmed(node, held, defects.unconfirmed)
@@ -78,8 +78,8 @@ def arrivals(
             served |= held - unconfirmed
     pending = [point for point in points if point not in served]
     return Arrivals(
-        [point for point in pending if point not in started],
-        {point: started[point] for point in pending if point in started},
+        vacant=[point for point in pending if point not in started],
+        unconfirmed={point: started[point] for point in pending if point in started},
     )
 
 
@@ -87,6 +87,7 @@ def _unconfirmed(node: NodeParts, held: set[Point], reported: frozenset[Point]) 
     """Return the held data points that may be unconfirmed; a record names only the first few."""
     unconfirmed = held & reported
     if len(reported) >= impairments.NAMED:
+        # The list may have been cut off, so any data point that sorts after it may belong to it.
         last = max(reported)
         systems = node.config.systems
         unconfirmed |= {

@@ -34,6 +34,7 @@ def checks_of(system: SystemStatus) -> list[NamedCheck]:
 
 def demotion(check: NamedCheck) -> int | None:
     """Return the penalty of a failing check, or None if it makes the node ineligible."""
+    # A `penalty` of 0 means ineligible, unless a `timeout_penalty` applies at the moment.
     return check["penalty"] or check.get("timeout_penalty")
 
 

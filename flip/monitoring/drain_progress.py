@@ -1,4 +1,9 @@
-"""Whether the resources of a drained node have left it, and other nodes serve them."""
+"""Whether the resources of a drained node have left it, and other nodes serve them.
+
+A command that waits for a drain asks repeatedly. An *obstacle* needs an operator, and makes the
+drain "blocked"; anything else that is still *awaited* makes it "moving". An *outdated* node is one
+whose configuration a peer outranks (R7 in docs/internals/design.md).
+"""
 
 from __future__ import annotations
 
@@ -55,14 +60,17 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     configured = [(name, datum) for name in names for datum in node.config.systems[name].data]
     points = list(dict.fromkeys(claimed + configured))
     since = node.clock.seconds() - waited
-    handover = judge_handover(node, points, [node.config.id], list(roster.others), since)
+    handover = judge_handover(
+        node, points, former_owners=[node.config.id], owners=list(roster.others), since=since
+    )
     pending = handover.pending
     vacant = data_of(pending.vacant)
     steps = handover.steps
     longest = max((step_allowance(node.config.systems[name]) for name in names), default=0.0)
     if blockage := _blockage(node, names, handover):
         return DrainProgress("blocked", blockage, steps, longest)
-    if vacant and not handover.unreleased and (peers := _better_informed(node, pending.vacant)):
+    released_but_vacant = vacant and not handover.unreleased
+    if released_but_vacant and (peers := _better_informed(node, pending.vacant)):
         return DrainProgress(
             "unknown",
             "this node has released everything, but runs an outdated configuration and cannot tell"
@@ -107,9 +115,10 @@ def _better_informed(node: NodeParts, vacant: Sequence[Point]) -> set[str]:
     Either it cannot read their claims, or the resources may have different names there.
     """
     view = node.reconciler.cluster_view
-    if view.newest.received is not None and not any(starmap(view.newest.is_listed, vacant)):
+    knows_newest = view.newest.received is not None  # it has a summary of that configuration
+    if knows_newest and not any(starmap(view.newest.is_listed, vacant)):
         return set(view.ranks.newest())
-    return view.ranks.ahead() & view.unknown()
+    return view.ranks.ahead() & view.unknown()  # they outrank it, and their claims are unreadable
 
 
 def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterator[str]:
@@ -119,6 +128,7 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
     if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
         yield f"{name} has been undrained meanwhile"
     is_candidate = node.config.id in reconciler.cluster_view.candidates(name).servers
+    # The placement still assigns data points to this drained node if no other can take them.
     if system.wanted and (is_candidate or reconciler.cluster_view.keeps_unconfirmed(name)):
         if node.config.systems[name].role_check:
             yield f"this node is the primary of {name}, so switch the service over to a standby"
@@ -138,6 +148,7 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
     view = node.reconciler.cluster_view
     system = node.reconciler.systems[name]
     single_owner = system.system.type in ONE_OWNER
+    # Omit those that this node gives up anyway, because the claim of a rival takes precedence.
     kept = [
         datum
         for datum, holding in system.holdings.items()
@@ -158,7 +169,7 @@ def _outdated_successors(node: NodeParts, name: str, kept: Sequence[str]) -> Ite
     view = node.reconciler.cluster_view
     system = node.reconciler.systems[name]
     peers = view.candidates(name).servers - {node.config.id}
-    behind = peers & view.caretaking.passed_over(name)
+    behind = peers & view.caretaking.passed_over(name)  # those that acquire nothing
     if system.system.type in ONE_OWNER:
         awaited = {
             datum: id
@@ -169,6 +180,7 @@ def _outdated_successors(node: NodeParts, name: str, kept: Sequence[str]) -> Ite
         data = list(awaited)
         behind = frozenset(awaited.values())
     else:
+        # A replica waits for a replacement, which cannot come if every peer is unable to serve.
         unable = {id for id in behind if not view.caretaking.serves_everything(id, name)}
         data = [datum for datum in kept if unable == peers and not view.replaced(name, datum)]
     if data:
@@ -182,7 +194,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     """Yield what has yet to happen; the expensive verdict comes last."""
     if handover.stage is not HandoverStage.SERVED:
         yield _awaited_step(node, handover)
-    # These programs often stop the service that belongs to a VIP.
+    # State hooks and notify scripts count: they often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
         if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
             yield f"a successful retry ({alarm.message})"

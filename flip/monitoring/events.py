@@ -57,6 +57,7 @@ class EventLog:
 
         :param time: Unix time.
         """
+        # An ID is the event's Unix time in milliseconds, or higher if that is not above the last.
         return min(max(int(time * 1000) - 1, 0), LARGEST)
 
     def follow(
@@ -129,7 +130,7 @@ class EventSubscriber:
 
     def catch_up(self) -> None:
         """Deliver all pending events synchronously, unless paused or stopped."""
-        before = -1
+        before = -1  # `last` before the previous batch; a batch without progress ends the loop
         while before < self.last < self._events.newest and self._delivering:
             before = self.last
             self._timers.clear()
@@ -156,7 +157,7 @@ class EventSubscriber:
                 self.last = event.id
                 self._observer(event)
         finally:  # continue even if the observer raised; the reactor logs the error
-            if before < self.last < self._events.newest:
+            if before < self.last < self._events.newest:  # there was progress, and there is more
                 self.wake()
 
 

@@ -87,7 +87,14 @@ def judge_handover(
         (name, datum) for name, datum in points if name in systems and datum in systems[name].points
     ]
     pending = arrivals(node, configured, owners, since)
-    progress = HandoverProgress({}, {}, pending, {}, {}, {})
+    progress = HandoverProgress(
+        unreleased={},
+        failing_releases={},
+        pending=pending,
+        conflicts={},
+        failing_starts={},
+        unanswered={},
+    )
     for id in former_owners:
         view = server_view(node, node.membership.roster[id])
         claims = view.claims

@@ -24,9 +24,12 @@ from flip.wire.messages import RESTART_GRACE, Record, Status
 
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
 REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
+# docs/reference/events.md explains each reason.
 PLANNED = REQUESTED | {"back", "division", "fit", "penalty", "returned", "undrained"}
 UNIT_JOB = 90.0  # seconds; systemd's default timeout for a start or a stop
 QUEUED = 0.5  # seconds that each hook may delay those behind it
+STILL_HELD = math.inf  # the `OwnerLoss.since` of an owner that has not finished its release
+_NEVER = -math.inf  # the time of something that has not happened, or was not seen
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -34,7 +37,7 @@ class OwnerLoss:
     """An owner's loss, or ongoing release, of some data points.
 
     :ivar cause: None while nothing indicates that the owner must release them.
-    :ivar since: when the owner last held them; None if unknown, infinite if it still holds them.
+    :ivar since: when the owner last held them; None if unknown, `STILL_HELD` if it still does.
     :ivar taken: the new owner and the time, if its claim arrived before the owner's release did.
     :ivar reported: whether the `unserved` event has been recorded.
     :ivar released: whether this node was the owner and has recorded the `released` event.
@@ -43,18 +46,18 @@ class OwnerLoss:
 
     owner: str
     cause: Cause | None
-    since: float | None = math.inf
+    since: float | None = STILL_HELD
     taken: tuple[str, float] | None = None
     reported: bool = False
     released: bool = False
-    began: float = -math.inf
+    began: float = _NEVER
 
 
 class HandoversMemory(Memory, frozen=True):
     """The state of `Handovers`.
 
     :ivar releases: the system, data point, owner and beginning of each release in progress.
-    :ivar turned: each member, and when its role last changed.
+    :ivar turned: each member, and when it last returned or its `_placement_inputs` changed.
     """
 
     releases: tuple[tuple[str, str, str, float], ...] = ()
@@ -73,15 +76,19 @@ class Handovers:
         self._config = config
         self._clock = clock
         self._losses = losses
-        self._added: dict[str, dict[str, float]] = {}  # when, by system and data point
-        self._reconfigured: dict[str, float] = {}  # by system
+        # By system and data point: when it was added, plus the time for a release that it awaits.
+        self._added: dict[str, dict[str, float]] = {}
+        self._reconfigured: dict[str, float] = {}  # by system: when it or its servers last changed
         self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
-        self._activated = -math.inf  # when a running member last changed its configuration
-        self._role_changed: dict[str, float] = {}  # by member: when its `_role` changed
+        self._activated = _NEVER  # when a running member last changed its configuration
+        # By member: when it returned, or its `_placement_inputs` changed. This has nothing to do
+        # with role checks.
+        self._role_changed: dict[str, float] = {}
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
-        self._earlier: dict[tuple[str, str, str], float] = {}  # releases that the last run saw
-        self._resumed = -math.inf  # when this run took over the memory of the last one
+        # By system, data point and owner: the beginning of each release that the last run saw.
+        self._inherited_releases: dict[tuple[str, str, str], float] = {}
+        self._resumed = _NEVER  # when this run took over the memory of the last one
 
     def memory(self) -> HandoversMemory:
         """Return the current state."""
@@ -89,39 +96,41 @@ class Handovers:
             (name, datum, loss.owner, self._began(name, datum, loss))
             for name, losses in self._losses.items()
             for datum, loss in losses.items()
-            if loss.since == math.inf and loss.began > -math.inf
+            if loss.since == STILL_HELD and loss.began > _NEVER
         )
         return HandoversMemory(tuple(releases), tuple(self._role_changed.items()))
 
     def resume(self, memory: HandoversMemory) -> None:
         """Give no release or peer more time because this node has restarted."""
-        self._earlier = {(name, datum, owner): at for name, datum, owner, at in memory.releases}
+        self._inherited_releases = {
+            (name, datum, owner): at for name, datum, owner, at in memory.releases
+        }
         self._role_changed = dict(memory.turned)
         self._resumed = self._clock.seconds()
 
     def remembers(self, system: str, owner: str) -> bool:
         """Return whether the previous run saw a member begin a release in a system."""
-        return any((name, id) == (system, owner) for name, _, id in self._earlier)
+        return any((name, id) == (system, owner) for name, _, id in self._inherited_releases)
 
     def _began(self, system: str, datum: str, loss: OwnerLoss) -> float:
         """Return when a release began; the previous run may have seen it first."""
         if loss.began > self._resumed + RESTART_GRACE:
             return loss.began  # a later release
-        return min(loss.began, self._earlier.get((system, datum, loss.owner), math.inf))
+        return min(loss.began, self._inherited_releases.get((system, datum, loss.owner), math.inf))
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
         returned = change.state.present and not change.state_before.present
         resuming = self._clock.seconds() < self._resumed + RESTART_GRACE
         familiar = resuming and change.record_before is None  # the previous run knew this peer
-        role_differs = _role(change.record) != _role(change.record_before)
+        role_differs = _placement_inputs(change.record) != _placement_inputs(change.record_before)
         if returned or (role_differs and not familiar):
             self._role_changed[change.member] = self._clock.seconds()
         before = change.record_before
         after = change.record
         if after is not None and _starts(before, after):
             self._started[change.member] = self._clock.seconds()
-            if before is not None and before.boot == after.boot:
+            if before is not None and before.boot == after.boot:  # so its configuration changed
                 self._activated = self._clock.seconds()
 
     def switch(self, config: Config) -> None:
@@ -135,6 +144,7 @@ class Handovers:
         for name, system in config.systems.items():
             old = before.systems.get(name)
             added_earlier = added.get(name, {})
+            # Keep the earlier additions that remain, and add the data points that are new.
             self._added[name] = {
                 datum: added_earlier.get(datum, now + waits.get((name, datum), 0.0))
                 for datum in system.data
@@ -155,7 +165,7 @@ class Handovers:
         cutoff = spread - allowance(system)
         releasing, overdue = self._releases(system, cutoff)
         overtaken = self._overtaken(system, spread)
-        narrowed = self._narrowed.get(system.name, -math.inf)
+        narrowed = self._narrowed.get(system.name, _NEVER)
         if narrowed > spread:
             overtaken.update(system.data)  # former replicas have yet to begin their releases
         return Transitions(
@@ -163,7 +173,7 @@ class Handovers:
             releasing=releasing,
             overtaken=frozenset(overtaken),
             arriving=frozenset(id for id, at in self._role_changed.items() if at > cutoff),
-            reconfigured=self._reconfigured.get(system.name, -math.inf) > cutoff,
+            reconfigured=self._reconfigured.get(system.name, _NEVER) > cutoff,
             overdue=frozenset(overdue),
             starting=frozenset(id for id, at in self._started.items() if at > cutoff),
             narrowed=narrowed > cutoff,
@@ -171,13 +181,16 @@ class Handovers:
         )
 
     def _moving(self, system: System, cutoff: float) -> dict[str, str | None]:
-        """Return the data points that were added, or released as planned, after `cutoff`."""
+        """Return the data points that were added, or released as planned, after `cutoff`.
+
+        The value is the previous owner if the data point should go to a different node, else None.
+        """
         added = self._added.get(system.name, {})
         moving: dict[str, str | None] = {datum: None for datum, at in added.items() if at > cutoff}
         for datum, loss in self._losses.get(system.name, {}).items():
             moving.pop(datum, None)
             reason = _reason(loss)
-            ended_recently = loss.since is not None and cutoff < loss.since < math.inf
+            ended_recently = loss.since is not None and cutoff < loss.since < STILL_HELD
             if ended_recently and reason in PLANNED:
                 moving[datum] = None if reason in REQUESTED else loss.owner
         return moving
@@ -187,12 +200,13 @@ class Handovers:
         releasing = {}
         overdue = set()
         for datum, loss in self._losses.get(system.name, {}).items():
-            if loss.since != math.inf:
+            if loss.since != STILL_HELD:
                 continue  # the owner no longer holds it
             began = self._began(system.name, datum, loss)
+            # A late release of several parts has probably stopped some, so it no longer serves.
             if began > cutoff or not has_parts(system, datum):
                 releasing[datum] = loss.owner
-            if -math.inf < began <= cutoff:
+            if _NEVER < began <= cutoff:
                 overdue.add(datum)
         return releasing, overdue
 
@@ -211,6 +225,7 @@ class Handovers:
 def allowance(system: System) -> float:
     """Return the seconds within which a node normally acquires or releases its data points."""
     members = max((len(point.members) for point in system.special.values()), default=1)
+    # The hooks that may be ahead of the last one. Each member of a group gets the same time.
     queued = len(system.data) // system.hook_concurrency if system.runs_programs else 0
     return (
         system.delay
@@ -245,7 +260,7 @@ def _starts(before: Record | None, after: Record) -> bool:
     return (before.boot, before.config_digest) != (after.boot, after.config_digest)
 
 
-def _role(record: Record | None) -> object:
+def _placement_inputs(record: Record | None) -> object:
     """Return the parts of a record that decide what the placement assigns to its member."""
     if record is None:
         return None

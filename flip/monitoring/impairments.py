@@ -30,26 +30,30 @@ def impairments(node: NodeParts) -> Impairments:
     witness = membership.witness
     tracker = membership.quorum_tracker
     voter = node.lease_server.voter
+    # A lease voter grants nothing during its hold-down, or while it cannot store its grants.
     withholding = bool(node.hold_down.alarm or node.journal.grant_store_alarm or node.journal.error)
     defects = _defects(node)
     failed = bool(defects.failing or node.reconciler.orphaned.errors)
     limit = ROTATIONS * rotation(config) + config.ping_timeout
+    # The peers that have answered only through other peers for longer than `limit`.
+    indirect = frozenset(
+        id
+        for id, heard in tracker.last_any_ack.items()
+        if heard - tracker.last_direct_ack.get(id, tracker.epoch) > limit
+        and tracker.reachable.get(id)
+    )
     return Impairments(
         no_witness=witness is not None and witness.missing,
         no_grants=bool(voter.systems) and (withholding or voter.barred()),
         failed_program=failed or node.alarms.has(*PROGRAM_ALARMS),
         defects=defects,
         paused=bool(node.reconciler.pauses),
-        indirect=frozenset(
-            id
-            for id, heard in tracker.last_any_ack.items()
-            if heard - tracker.last_direct_ack.get(id, tracker.epoch) > limit
-            and tracker.reachable.get(id)
-        ),
+        indirect=indirect,
     )
 
 
 def _defects(node: NodeParts) -> Defects:
+    """Add what the reconciler and the units show to the defects of the address provider."""
     addresses = Defects() if node.addresses is None else node.addresses.defects()
     missing: set[Point] = set()
     failing: set[Point] = set()
@@ -130,7 +134,7 @@ class ImpairmentReporter:
 
     def soon(self) -> None:
         """Bring the next update forward."""
-        if self._timers.pending(self.run):
+        if self._timers.pending(self.run):  # so it has started, and is not stopped or within `run`
             self._timers.by(self._node.clock.seconds() + RECHECK, self.run)
 
     def _changed(self, change: Change) -> None:

@@ -43,6 +43,7 @@ def _point(permit: LeasePermit, datum: str, now: float) -> PointStatus | None:
             id: round(now - asked, 3) for id, asked in sorted(claimant.grants(datum).items())
         },
         "permitted": claimant.permitted(datum, now),
+        # The deadline is when the release starts, a safety margin before the lease expires.
         "left": None if deadline is None else round(deadline + claimant.terms.margin - now, 3),
         "lets_go": None if deadline is None else round(deadline - now, 3),
     }
@@ -77,6 +78,7 @@ def why_withheld(node: NodeParts, system: str, datum: str) -> str | None:
     if obstacle is None or system not in node.lease_server.voter.systems:
         return None
     claims = node.reconciler.cluster_view.present_claimants(system, datum)
+    # That is worth saying only while a peer is trying to acquire the data point.
     return f"this node grants no lease: {obstacle}" if Phase.TAKING in claims.values() else None
 
 

@@ -3,6 +3,9 @@
 A move is reported only once the next owner is known, and not at all if the same node keeps a data
 point after a split brain. Notify programs infer local ownership from these events, so this module
 compares the events with what the node actually holds and adds the missing ones.
+
+A `Resource` is a system and a *member*, which here is a member of a data point's group, or the data
+point itself. It is not a member of the cluster.
 """
 
 from __future__ import annotations
@@ -40,7 +43,7 @@ class LocalMoves:
         self._journal = journal
         self._reconciler = reconciler
         self._moves = moves
-        self._reported: dict[Resource, str] = {}  # held according to the events
+        self._reported: dict[Resource, str] = {}  # held according to the events: the data point
         self._unreported: dict[Resource, float] = {}  # since when the events may be out of date
         self._timers = Timers(clock)
 
@@ -50,6 +53,7 @@ class LocalMoves:
         claims = self._reconciler.claims()
         self._reported = dict(adopted)
         for held in self._journal.held():
+            # `MoveTracker` reports a release that this run continues.
             continued = claims.get(held.system, {}).get(held.datum) is Phase.RELEASING
             if held.phase in (Phase.HELD, Phase.RELEASING) and not continued:
                 self._reported |= {(held.system, member): held.datum for member in held.members}
@@ -90,7 +94,8 @@ class LocalMoves:
                 self._reported[resource] = held.get(resource, member)
             else:
                 self._reported.pop(resource, None)
-            if gained == (resource in held):
+            event_is_accurate = gained == (resource in held)
+            if event_is_accurate:
                 self._unreported.pop(resource, None)
             else:
                 self._changed(about.system, (member,))
@@ -107,6 +112,7 @@ class LocalMoves:
                     self._changed(name, (member,))
 
     def _expire(self) -> None:
+        """Report the changes that no move event has covered in time."""
         limit = self._clock.seconds() - GATHER
         due = [resource for resource, since in self._unreported.items() if since < limit]
         self._report(self._without_pending(due))

@@ -14,6 +14,7 @@ from flip.wire.eligibility import displayed_standing, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
+# The words that messages use for some eligibility states.
 LABELS = {"fit": "healthy", "unfit": "unhealthy", "second": "second primary"}
 
 _log = Logger()
@@ -26,7 +27,8 @@ class MembershipLogger:
         self._config = config
         self._membership = membership
         self._journal = journal
-        self._had_quorum = self._was_ready = False
+        self._had_quorum = False  # as last reported
+        self._was_ready = False  # as last reported
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
         active = config.current
@@ -82,7 +84,7 @@ class MembershipLogger:
         if suspected and earlier_votes and config.quorum > SMALL_QUORUM:
             return
         voters = voter_names(change.votes)
-        if len(voters) > 2 * SMALL_QUORUM:
+        if len(voters) > 2 * SMALL_QUORUM:  # shorten the list only if that halves it
             voters[SMALL_QUORUM:] = [f"{len(voters) - SMALL_QUORUM} others"]
         tally = f"failure votes: {votes}, quorum: {config.quorum}"
         text = f"unreachable from {', '.join(voters)} ({tally})"
@@ -99,6 +101,7 @@ class MembershipLogger:
         self._journal.note_event("confirmed-down", text, EventDetails(source=member))
 
     def _report_record(self, change: Change) -> None:
+        """Report the most significant change in the record of a peer whose state is the same."""
         member = change.member
         before = change.record_before
         after = change.record
@@ -153,7 +156,7 @@ class MembershipLogger:
                 reason = f"{nodes} reachable including this one, {needed} required"
                 if reached >= needed:
                     reason = "waiting for fresh responses from peers"
-                elif reached >= quorum_tracker.needed(witnessed=True):
+                elif reached >= quorum_tracker.needed(witnessed=True):  # a witness would suffice
                     refused = membership.refusals.blocks_witness
                     reason += (
                         f" because {'a peer refuses it' if refused else 'no witness responds'}"

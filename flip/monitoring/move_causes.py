@@ -3,6 +3,9 @@
 If the previous owner is down, leaving or ineligible, that is the cause. A healthy owner releases a
 data point only because the placement changed; the cause is then the most recent change that
 affected the placement.
+
+A *host setting* is a condition of a member's host, such as a sysctl, that may keep its VIPs from
+answering. It can make the member ineligible, and then hides the other causes in its record.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from flip.wire.eligibility import (
 from flip.wire.messages import Record, Status
 
 RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
+_ALL_SYSTEMS = ""  # in place of a system's name
 VOTERS_NAMED = 4  # voters that a message lists
 
 
@@ -123,11 +127,12 @@ class MoveCauses:
         self._seconds = seconds
         self._own = own
         self._waits = waits
-        # The latest cause by system; the key "" applies to all systems.
+        # The latest cause and its time, by system or `_ALL_SYSTEMS`.
         self._latest: dict[str, tuple[float, Cause]] = {}
-        self._demotions: dict[tuple[str, str], tuple[float, Cause]] = {}  # by member and system
+        # By member and system: the time and cause of a rise in its penalty, until that falls.
+        self._demotions: dict[tuple[str, str], tuple[float, Cause]] = {}
 
-    def changed(self, cause: Cause, system: str = "") -> None:
+    def changed(self, cause: Cause, system: str = _ALL_SYSTEMS) -> None:
         """Record a change that may alter the placement of one system, or by default of all."""
         self._latest[system] = self._seconds(), cause
 
@@ -139,7 +144,7 @@ class MoveCauses:
             self.changed(_absence(change))
         if after is None:
             return
-        if _configuration(before) not in (None, _configuration(after)):
+        if before is not None and _configuration(before) != _configuration(after):
             self.changed(CONFIGURATION)
         if _is_active(change.state, after) and not _is_active(change.state_before, before):
             self.changed(Cause("back", f"{change.member} came online"))
@@ -194,7 +199,6 @@ class MoveCauses:
         state = state_without_setting(after, system)
         if state in STATE_CAUSES:
             return self._ineligibility(after, system, state)
-        # A demotion also ends the deferred failback of peers, which is then the latest change.
         cause = self.of_placement(system)
         # A host setting that the member has had for a while is not what has changed.
         if is_excluded_by_setting(after, system) and (
@@ -202,16 +206,19 @@ class MoveCauses:
         ):
             return self._ineligibility(after, system, displayed_state(after, system))
         at, demotion = self._demotions.get((member, system), (-math.inf, cause))
-        return demotion if cause.reason == "fit" and self._seconds() - at <= RECENT else cause
+        # A demotion also ends the deferred failback of peers, which is then the latest change.
+        hides_demotion = cause.reason == "fit" and self._seconds() - at <= RECENT
+        return demotion if hides_demotion else cause
 
     def of_lone_release(self, change: Change, system: str) -> Cause:
         """Return why this node released data points while it had no quorum."""
         record = change.record
-        ordered = record is not None and (
+        # The node would have released them with quorum too.
+        requested = record is not None and (
             record.status in (Status.LEAVING, Status.LEFT)
             or exclusion_cause(record, system) is ExclusionCause.RESTARTING
         )
-        return self.of_loss(change, system) if ordered else ISOLATED
+        return self.of_loss(change, system) if requested else ISOLATED
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause `before`, extended if the intended next owner failed."""
@@ -225,26 +232,29 @@ class MoveCauses:
 
     def of_placement(self, system: str) -> Cause:
         """Return why the placement of a system changed."""
-        changes = [self._latest[name] for name in ("", system) if name in self._latest]
+        changes = [self._latest[name] for name in (_ALL_SYSTEMS, system) if name in self._latest]
         at, cause = max(changes, default=(0.0, RECOMPUTED))
         return cause if self._seconds() - at <= RECENT else RECOMPUTED
 
     def of_first(self) -> Cause:
         """Return why a node acquires a data point that had no previous owner."""
-        return CONFIGURATION if self.of_placement("") is CONFIGURATION else VACANT
+        return CONFIGURATION if self.of_placement(_ALL_SYSTEMS) is CONFIGURATION else VACANT
 
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
+        """Return the cause that a record gives for `state`, or else the general one."""
         member = record.member
         cause = exclusion_cause(record, system)
         own_reason = self._own(system) if member == self._me else None
         if cause is ExclusionCause.SETTING and state_without_setting(record, system) is state:
             cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
-        if cause is not ExclusionCause.UNTOLD and state in (cause.state, EligibilityState.EXCLUDED):
+        is_told = cause is not ExclusionCause.UNTOLD
+        if is_told and state in (cause.state, EligibilityState.EXCLUDED):
             return Cause(cause.reason, f"{member}: {own_reason or cause.message}")
         reason, text = STATE_CAUSES[state]
         return Cause(reason, f"{member}: {own_reason}" if own_reason else text.format(member))
 
     def _recovery(self, change: Change, system: str, was: EligibilityState) -> Cause:
+        """Return why a member is eligible again; this also ends the record of its wait."""
         member = change.member
         waits = self._waits if was is EligibilityState.RETURNED else None
         if was is EligibilityState.DRAINED:
@@ -271,7 +281,8 @@ def _absence(change: Change) -> Cause:
         return Cause("confirmed-down", f"an operator confirmed that {member} is down")
     voters = voter_names(change.votes)
     if len(voters) > VOTERS_NAMED:
-        voters[VOTERS_NAMED - 1 :] = [f"{len(voters) - VOTERS_NAMED + 1} others"]
+        named = VOTERS_NAMED - 1  # the count takes the last place
+        voters[named:] = [f"{len(voters) - named} others"]
     return Cause("down", f"{member} is down (unreachable from {', '.join(voters)})")
 
 

@@ -7,6 +7,8 @@ one event.
 When an owner begins a release or loses its claims, the tracker keeps an `OwnerLoss` for those data
 points. The next acquisition completes the move and removes it. Gossip can deliver the two halves in
 either order, so an early acquisition waits in `OwnerLoss.taken`.
+
+The *phase* of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands for no claim.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.monitoring.handovers import REQUESTED, Handovers, OwnerLoss
+from flip.monitoring.handovers import REQUESTED, STILL_HELD, Handovers, OwnerLoss
 from flip.monitoring.move_causes import REANNOUNCED, RECOMPUTED, Cause, FailbackWaits, MoveCauses
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
 from flip.observers import call_each
@@ -60,7 +62,8 @@ class MoveTracker:
 
     :param holders: returns the peers that claim a data point, regardless of their state.
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
-    :param yielded: `flip.reconciler.cluster_view.ClusterView.yielded`.
+    :param yielded: a live view of the systems and data points that this node leaves to its only
+        peer, which proves that it serves them although gossip fails (R12).
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
     :ivar last_claims: the last known claims of each member whose current ones are unknown.
@@ -92,8 +95,8 @@ class MoveTracker:
         # By system and data point. Data points that are lost together share one `OwnerLoss`.
         self._losses: defaultdict[str, dict[str, OwnerLoss]] = defaultdict(dict)
         self.handovers = Handovers(config, clock, self._losses)
-        self._moves: dict[_Key, _Move] = {}
-        self._gathered = 0.0  # seconds for which `_moves` have waited for similar ones
+        self._gathering: dict[_Key, _Move] = {}  # the events that `_flush` has yet to record
+        self._gathered = 0.0  # seconds for which `_gathering` have waited for similar ones
         self._timers = Timers(clock)
 
     def start(self) -> None:
@@ -105,7 +108,7 @@ class MoveTracker:
             phase = claims.get(held.system, {}).get(held.datum)
             was_lost = held.phase is Phase.HELD and phase is not Phase.HELD
             if phase is Phase.RELEASING:  # continued after a graceful restart
-                self._lose(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
+                self._store_loss(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
             elif was_lost and self._has_one_owner(held.system):
                 self._losses[held.system][held.datum] = loss
         self._membership.roster.subscribe(self._changed)
@@ -120,7 +123,7 @@ class MoveTracker:
             self._losses[system] = {
                 datum: loss
                 for datum, loss in losses.items()
-                if datum in configured or loss.since == math.inf
+                if datum in configured or loss.since == STILL_HELD
             }
 
     def stop(self) -> None:
@@ -133,7 +136,7 @@ class MoveTracker:
 
         :param claims: this node's current claims, which it may not have published yet.
         """
-        gathered = (move.data for (_, name, *_), move in self._moves.items() if name == system)
+        gathered = (move.data for (_, name, *_), move in self._gathering.items() if name == system)
         return set(differing(self._membership.own.claims.get(system, {}), claims)).union(*gathered)
 
     def report_released(self, system: str, members: Mapping[str, str]) -> None:
@@ -170,7 +173,7 @@ class MoveTracker:
         if before is after and change.state.present is change.state_before.present:
             return
         self._compare_claims(change, before, after)
-        if self._moves and not self._timers.pending(self._flush_soon):
+        if self._gathering and not self._timers.pending(self._flush_soon):
             self._flush_soon()
 
     def _known_claims(self, change: Change) -> tuple[Claims | None, Claims | None]:
@@ -211,9 +214,10 @@ class MoveTracker:
             data = [datum for datum, phase in phases.items() if phase is Phase.RELEASING]
             cause = self._causes.of_loss(change, system) if data else None
             if cause and (cause.reason in REQUESTED or self.handovers.remembers(system, member)):
+                # No move is due for those that a different node holds already.
                 owners = zip(data, self._owners(system, data, member), strict=True)
                 data = [datum for datum, owner in owners if owner is None]
-                self._lose(system, data, OwnerLoss(member, cause, began=now))
+                self._store_loss(system, data, OwnerLoss(member, cause, began=now))
 
     def _phase_changed(
         self,
@@ -228,20 +232,24 @@ class MoveTracker:
         member = change.member
         if new is Phase.HELD:
             self._forget(system, data)  # the release was abandoned
-        elif loss is not None and loss.taken is not None and loss.taken[0] == member:
+        elif loss is not None and _is_early_acquirer(member, loss):
+            # It gives them up before the owner has released them, so there was no move.
             self._forget(system, data)
             cause = _split_brain(member, loss.owner)
-            self._note(RELEASED, system, data, member, loss.owner, cause, None)
+            self._note(RELEASED, system, data, cause, source=member, target=loss.owner)
         elif old is Phase.HELD and new is Phase.RELEASING:
-            if loss is None:
+            if loss is None:  # a release begins
                 loss_cause = self._causes.of_loss(change, system)
-                self._lose(system, data, OwnerLoss(member, loss_cause, began=self._clock.seconds()))
+                self._store_loss(
+                    system, data, OwnerLoss(member, loss_cause, began=self._clock.seconds())
+                )
         elif old is Phase.HELD or (old is Phase.RELEASING and _is_releasing(member, loss)):
             self._lost(change, system, data, loss)
         elif old is Phase.TAKING and loss is not None and loss.cause is not None:
+            # The intended next owner has given up, which the eventual event should mention.
             cause = self._causes.of_failure(change, system, loss.cause)
             if cause is not loss.cause:
-                self._lose(system, data, replace(loss, cause=cause))
+                self._store_loss(system, data, replace(loss, cause=cause))
 
     def _arrived(
         self,
@@ -258,13 +266,15 @@ class MoveTracker:
         """
         member = change.member
         now = self._clock.seconds()
-        if loss is not None and loss.since == math.inf:
+        if loss is not None and loss.since == STILL_HELD:
             # The update with the previous owner's release has not arrived yet.
-            self._lose(system, data, replace(loss, taken=(member, now)))
+            self._store_loss(system, data, replace(loss, taken=(member, now)))
         elif loss is not None:
             self._forget(system, data)
             unserved = None if loss.since is None else now - loss.since
-            self._note(TAKEN, system, data, loss.owner, member, loss.cause, unserved)
+            self._note(
+                TAKEN, system, data, loss.cause, source=loss.owner, target=member, unserved=unserved
+            )
         else:
             for owner, part in _grouped(data, self._owners(system, data, member)):
                 if owner is not None:
@@ -272,10 +282,10 @@ class MoveTracker:
                     # member that returns from a partition may have held them all along.
                     is_move = change.state_before.present and was_known
                     cause = None if is_move else _split_brain(owner, member)
-                    self._lose(system, part, OwnerLoss(owner, cause, taken=(member, now)))
+                    self._store_loss(system, part, OwnerLoss(owner, cause, taken=(member, now)))
                 elif was_known:
                     first = self._causes.of_first()
-                    self._note(TAKEN, system, part, None, member, first, None)
+                    self._note(TAKEN, system, part, first, source=None, target=member)
 
     def _lost(
         self, change: Change, system: str, data: Sequence[str], loss: OwnerLoss | None
@@ -287,18 +297,18 @@ class MoveTracker:
         if cause is None or not change.state.present:
             cause = self._causes.of_loss(change, system)
         data = self._end_final_releases(member, system, data, cause)
-        if loss is not None and loss.taken is not None:
+        if loss is not None and loss.taken is not None:  # the acquisition has arrived first
             self._forget(system, data)
             target, at = loss.taken
             unserved = None if since is None else max(0.0, at - since)
-            self._note(TAKEN, system, data, member, target, cause, unserved)
+            self._note(TAKEN, system, data, cause, source=member, target=target, unserved=unserved)
         elif data:
             # Without quorum this node learns of the next owner too late, if at all.
             alone = member == self._me and not self._membership.has_quorum
             if alone:
                 cause = self._causes.of_lone_release(change, system)
-                self._note(RELEASED, system, data, member, None, cause, None)
-            self._lose(system, data, OwnerLoss(member, cause, since, released=alone))
+                self._note(RELEASED, system, data, cause, source=member, target=None)
+            self._store_loss(system, data, OwnerLoss(member, cause, since, released=alone))
             self._timers.ensure(LATE, self._report_unserved)
             self._attribute_yielded(system, data)
 
@@ -319,7 +329,7 @@ class MoveTracker:
             return data
         gone = [datum for datum in data if datum not in movable]
         self._forget(system, gone)
-        self._note(RELEASED, system, gone, member, None, cause, None)
+        self._note(RELEASED, system, gone, cause, source=member, target=None)
         return [datum for datum in data if datum in movable]
 
     def _attribute_yielded(self, system: str, data: Sequence[str]) -> None:
@@ -332,11 +342,11 @@ class MoveTracker:
         released = [datum for datum in yielded if self._losses[system][datum].owner == self._me]
         if released:
             cause = _split_brain(self._me, peer)
-            self._note(RELEASED, system, released, self._me, peer, cause, None)
+            self._note(RELEASED, system, released, cause, source=self._me, target=peer)
         cause = Cause("down", f"gossip with {peer} failed")
-        self._lose(system, yielded, OwnerLoss(peer, cause, since=None))
+        self._store_loss(system, yielded, OwnerLoss(peer, cause, since=None))
 
-    def _lose(self, system: str, data: Sequence[str], loss: OwnerLoss) -> None:
+    def _store_loss(self, system: str, data: Sequence[str], loss: OwnerLoss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
 
     def _forget(self, system: str, data: Sequence[str]) -> None:
@@ -391,17 +401,25 @@ class MoveTracker:
         now = self._clock.seconds()
         again = False
         for system, losses in self._losses.items():
-            ended = [datum for datum, loss in losses.items() if loss.since != math.inf]
+            ended = [datum for datum, loss in losses.items() if loss.since != STILL_HELD]
             self._attribute_yielded(system, ended)
             for loss, data in _grouped(list(losses), list(losses.values())):
-                if loss.reported or loss.since is None or loss.since == math.inf:
+                if loss.reported or loss.since is None or loss.since == STILL_HELD:
                     continue
                 if loss.since > now - LATE or not self._membership.has_quorum:
                     again = True
                     continue
-                self._lose(system, data, replace(loss, reported=True))
+                self._store_loss(system, data, replace(loss, reported=True))
                 duration = now - loss.since
-                self._note(UNSERVED, system, data, loss.owner, None, loss.cause, duration)
+                self._note(
+                    UNSERVED,
+                    system,
+                    data,
+                    loss.cause,
+                    source=loss.owner,
+                    target=None,
+                    unserved=duration,
+                )
         self._flush()
         if again:
             self._timers.start(LATE, self._report_unserved)
@@ -411,17 +429,23 @@ class MoveTracker:
         kind: str,
         system: str,
         data: Sequence[str],
+        cause: Cause | None,
+        *,
         source: str | None,
         target: str | None,
-        cause: Cause | None,
-        unserved: float | None,
+        unserved: float | None = None,
     ) -> None:
-        """Add data points to the pending event with the same kind, source, target and cause."""
+        """Add data points to the pending event with the same kind, source, target and cause.
+
+        :param source: the previous owner, if there was one.
+        :param target: the new owner, or the one that remains after a split brain.
+        :param unserved: the seconds without an owner, if known.
+        """
         if kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
         key = kind, system, source, target, cause or RECOMPUTED
-        move = self._moves.setdefault(key, _Move())
+        move = self._gathering.setdefault(key, _Move())
         move.data += data
         if unserved is not None:
             move.unserved = max(unserved, move.unserved or 0.0)
@@ -437,16 +461,17 @@ class MoveTracker:
     def _is_growing(self) -> bool:
         """Return whether more acquisitions, releases or losses may join a pending event."""
         roster = self._membership.roster
-        for _, system, source, target, _ in self._moves:
+        for _, system, source, target, _ in self._gathering:
             member = target
-            coming = {Phase.TAKING, Phase.UNSURE}
+            coming = {Phase.TAKING, Phase.UNSURE}  # the phases that lead to such an event
             if target is None:
                 member = source
                 coming = {Phase.RELEASING}
             claims = roster[member].claims if member is not None and member in roster else None
             if not coming.isdisjoint((claims or NO_CLAIMS).get(system, {}).values()):
                 return True
-        causes = {cause for *_, cause in self._moves}
+        # A loss with the same cause may still become a move, unless its release was reported.
+        causes = {cause for *_, cause in self._gathering}
         losses = (dict.fromkeys(by_datum.values()) for by_datum in self._losses.values())
         return any(
             loss.cause in causes and not loss.released for distinct in losses for loss in distinct
@@ -454,8 +479,8 @@ class MoveTracker:
 
     def _flush(self) -> None:
         self._timers.cancel(self._flush_soon)
-        moves = self._moves
-        self._moves = {}
+        moves = self._gathering
+        self._gathering = {}
         self._gathered = 0.0
         for (kind, system, source, target, cause), move in moves.items():
             data = tuple(move.data)
@@ -467,27 +492,32 @@ class MoveTracker:
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
         """Return the resources that data points name, with each group replaced by its members."""
-        now = self._config.current.systems.get(name)
+        current = self._config.current.systems.get(name)
         before = self._former.systems.get(name)
         members: list[str] = []
         for datum in data:
-            system = now if now is not None and datum in now.points else before
+            system = current if current is not None and datum in current.points else before
             point = system.special.get(datum) if system is not None else None
             members += point.members if point is not None else (datum,)
         return tuple(members)
 
     def _record(self, kind: str, about: EventDetails, cause: Cause) -> None:
+        # An event lists the members only if they differ from the data points.
         members = () if about.members == about.data else about.members
         about = structs.replace(about, reason=cause.reason, members=members)
         text = message(kind, about, cause.text)
         log = _log.warn if kind == UNSERVED else _log.info
         log("{text}", text=text)
-        self._journal.note_event(kind, text, about, defer=bool(self._membership.backoff()))
+        is_coalescing = bool(self._membership.backoff())  # this node lags, or its cluster starts
+        self._journal.note_event(kind, text, about, defer=is_coalescing)
         call_each(self.observers, kind, about)
 
 
 def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterator[_Transition]:
-    """Yield the data points whose phase changed, grouped by system, old phase and new phase."""
+    """Yield the data points whose phase changed, grouped by system, old phase and new phase.
+
+    :param lost: the open losses by system. Without any, only changes that involve `HELD` matter.
+    """
     for system in {**had, **has}:
         old = had.get(system, {})
         new = has.get(system, {})
@@ -510,7 +540,15 @@ def _grouped(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Seque
 
 def _is_releasing(member: str, loss: OwnerLoss | None) -> bool:
     """Return whether `loss` is a release that `member` has started but not finished."""
-    return loss is not None and loss.since == math.inf and loss.owner == member
+    return loss is not None and loss.since == STILL_HELD and loss.owner == member
+
+
+def _is_early_acquirer(member: str, loss: OwnerLoss) -> bool:
+    """Return whether `member` has acquired the data points ahead of their owner's release."""
+    if loss.taken is None:
+        return False
+    acquirer, _ = loss.taken
+    return acquirer == member
 
 
 def _split_brain(first: str, second: str) -> Cause:

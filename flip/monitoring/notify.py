@@ -3,6 +3,9 @@
 Each program runs at most once at a time. A slow or failing program delays only its own events,
 unless `MOST_RUNNING` programs are already running, or a resource has moved from its system to that
 of a different program.
+
+`ProgramQueue` runs the calls. It orders the jobs of one *lane*, and keeps a failure per *topic*;
+here both are the program's command. A *member* is a resource that a data point names.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from flip.programs.resources import as_variables, describe
 MOST_WAITING = 100  # queued events per program
 MOST_RUNNING = 4  # concurrent programs
 STOP_TIMEOUT = 3.0  # seconds for `stopService` to deliver the remaining events
+_KINDS_NAMED = 5  # kinds of events that a message lists
 RULES = QueueRules(AlarmCode.NOTIFY_FAILED, backlog=MOST_WAITING, most_running=MOST_RUNNING)
 
 _log = Logger()
@@ -166,7 +170,8 @@ class Notifier(Service):
     async def stop(self, limit: float | None = None) -> None:
         """Deliver the queued events; see `ProgramQueue.drain`.
 
-        The last event about each of this node's own resources is final.
+        The last event about each of this node's own resources is *final*: it is delivered even if
+        the backlog before it has to be skipped.
         """
         if self._subscriber is not None:
             self._subscriber.catch_up()
@@ -175,7 +180,7 @@ class Notifier(Service):
         last = {
             (job.topic, identity(member)): job
             for job in jobs
-            for member in self._own(job.item.event)
+            for member in self._own_members(job.item.event)
         }
         for job in last.values():
             job.final = True
@@ -199,10 +204,11 @@ class Notifier(Service):
         _, event, system = job.item
         if self._listing is None or not system:
             return ()
-        lanes = self._listing.lanes(system, self._own(event))
+        lanes = self._listing.lanes(system, self._own_members(event))
         commands: dict[Hashable, Hashable] = {
             name: _command(program) for name, program in self._programs.items()
         }
+        # A lane that is a system's name stands for the lane of that system's program.
         return [commands.get(lane, lane) for lane in lanes]
 
     def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
@@ -218,14 +224,15 @@ class Notifier(Service):
 
     def describe(self, jobs: Sequence[_Job]) -> str:
         """Name calls by their program and the kinds of their events."""
-        return f"notify: {jobs[0].subject} for {few([job.item.event.kind for job in jobs], 5)}"
+        kinds = few([job.item.event.kind for job in jobs], _KINDS_NAMED)
+        return f"notify: {jobs[0].subject} for {kinds}"
 
     def explain(self, failed: Sequence[_Job]) -> str:
         """Return the alarm message for one program."""
         job = failed[0]
         return f"the notify program {job.subject} failed, so it has missed events ({job.error})"
 
-    def _own(self, event: Event) -> tuple[str, ...]:
+    def _own_members(self, event: Event) -> tuple[str, ...]:
         """Return the members that this node acquired or released, according to an event."""
         about = event.about
         mine = event.kind in (TAKEN, RELEASED) and self._node in (about.source, about.target)
@@ -233,7 +240,10 @@ class Notifier(Service):
 
     def _enqueue(self, event: Event) -> None:
         system = event.about.system or ""
-        programs = {**self._former, **self._programs} if self._own(event) else self._programs
+        # The program of a former system gets only the events about this node's own resources.
+        programs = (
+            {**self._former, **self._programs} if self._own_members(event) else self._programs
+        )
         # A program that is configured both globally and for the system runs only once.
         deliveries = {
             _command(programs[name]): _Delivery(programs[name], event, name)
@@ -243,7 +253,14 @@ class Notifier(Service):
         # If the result of such a call could raise or clear an alarm, that would cause another call.
         about_failure = event.about.code == AlarmCode.NOTIFY_FAILED
         self._queue.add(
-            Job(command, command, delivery.program.name, None, delivery, silent=about_failure)
+            Job(
+                lane=command,
+                topic=command,
+                subject=delivery.program.name,
+                state=None,
+                item=delivery,
+                silent=about_failure,
+            )
             for command, delivery in deliveries.items()
             if not (about_failure and event.about.subject == delivery.program.name)
         )
@@ -270,9 +287,10 @@ def _failed_job(failure: ProgramFailure) -> _Job:
     """Rebuild as much of a job from `_record` as its alarm needs."""
     name, kind, error, about, ((system, words),) = failure
     program = Hook.of_record(words)._replace(name=name)
-    event = Event(0.0, kind, "", about=EventDetails(about[0] if about else None))
+    event = Event(time=0.0, kind=kind, text="", about=EventDetails(about[0] if about else None))
     command = _command(program)
-    return Job(command, command, name, None, _Delivery(program, event, system), error=error)
+    delivery = _Delivery(program, event, system)
+    return Job(lane=command, topic=command, subject=name, state=None, item=delivery, error=error)
 
 
 def variables(event: Event, node: str, missed: int) -> dict[str, str]:

@@ -24,13 +24,14 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
     cluster_view = node.reconciler.cluster_view
     own_claims = node.reconciler.claims()
     points: list[OwnershipFields] = []
-    more = 0
+    more = 0  # matches beyond `MOST`
     for system, datum in _named(config, name):
         claims = {
             id: phase
             for id, phase in cluster_view.claimants(system.name, datum).items()
             if node.membership.roster.present(id)
         }
+        # The peer of a pair proves on the link that it holds these, although gossip fails (R12).
         if (system.name, datum) in cluster_view.yielded and node.membership.has_quorum:
             claims |= dict.fromkeys(node.membership.roster.others, Phase.HELD)
         if datum in own_claims.get(system.name, {}):
@@ -72,11 +73,8 @@ def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
             continue
         for datum in system.data:
             point = system.special.get(datum)
-            if (
-                datum == name
-                or datum.partition("/")[0] == name
-                or (point is not None and name in point.members)
-            ):
+            address, _, _ = datum.partition("/")
+            if name in (datum, address) or (point is not None and name in point.members):
                 yield system, datum
 
 
@@ -98,7 +96,7 @@ def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> Arriva
     for event in reversed(node.journal.events(RECENT)):
         about = event.about
         if is_takeover(event) and about.system == system.name and datum in about.data:
-            if about.target != holder:
+            if about.target != holder:  # its own acquisition has not been recorded here
                 return None
             return {"time": event.time, "text": event.text, "reason": about.reason}
     return None

@@ -2,6 +2,9 @@
 
 The assessment uses only the status document, which may come from an older version. The CLI, the
 health endpoint and the metrics therefore all report the same problems.
+
+In the document, `in_touch` means that the node has quorum, and `settled` that it is ready. A field
+that is read with `get` is missing from the documents of older versions.
 """
 
 from __future__ import annotations
@@ -42,6 +45,7 @@ KINDS: Mapping[str, str] = {
     AlarmCode.NOT_ELIGIBLE: "not-eligible",
     AlarmCode.HOOK_FAILED: "failed",
 }
+# The alarms of a node that its peers do not accept.
 IGNORED_BY_PEERS = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED, AlarmCode.KEY_REVOKED)
 # These already explain why a system's hooks fail or the node is not eligible for it.
 ROOT_CAUSES = (
@@ -103,12 +107,12 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
     )
     problems = [
         NodeProblem(
-            KINDS.get(alarm["code"], "alarm"),
-            Severity[alarm["severity"].upper()],
-            alarm["message"],
-            alarm["remedy"],
-            alarm["code"],
-            alarm["subject"],
+            kind=KINDS.get(alarm["code"], "alarm"),
+            severity=Severity[alarm["severity"].upper()],
+            text=alarm["message"],
+            cure=alarm["remedy"],
+            code=alarm["code"],
+            subject=alarm["subject"],
         )
         for alarm in alarms
     ]
@@ -154,6 +158,10 @@ def unreached(status: NodeStatus) -> dict[str, float | None]:
 
 
 def _absent(status: NodeStatus) -> list[str]:
+    """Return the members that are down, have left or are unreachable.
+
+    The document's own `absent` is different: it lists the servers that are not members.
+    """
     silent = unreached(status)
     return [
         id
@@ -236,7 +244,7 @@ def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
             yield _explain_unserved(name, system, status, ahead)
         if system["twice"] and ahead:
             doubt = f"more than one node holds {few(system['twice'], NAMED)}"
-            yield _unconfirmed(AlarmCode.SPLIT_BRAIN, name, doubt, ahead[0])
+            yield _cannot_tell(AlarmCode.SPLIT_BRAIN, name, doubt, ahead[0])
         elif system["twice"]:
             yield _split_brain(name, system["twice"], system.get("unreleased", {}))
         if incomplete := system.get("incomplete"):
@@ -257,7 +265,7 @@ def _explain_unserved(name: str, system: DataStatus, status: NodeStatus, ahead: 
         return Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
     if ahead:
         doubt = f"any node serves {few(system['unserved'], NAMED)}"
-        return _unconfirmed(AlarmCode.UNSERVED, name, doubt, ahead[0])
+        return _cannot_tell(AlarmCode.UNSERVED, name, doubt, ahead[0])
     if _lacks_primary(status, name):
         action = "No node can serve as primary; 'flip status' on each node has the reason"
         return _unserved(name, system, status)._replace(action=action)
@@ -290,21 +298,25 @@ def _ahead(status: NodeStatus) -> list[str]:
     ]
 
 
-def _unconfirmed(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
+def _cannot_tell(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
+    """Return an alarm about system `name` that only `peer`, with its later revision, can settle."""
     text = f"{name}: this node runs an outdated revision, and cannot tell whether {doubt}"
     return Alarm(code, text, name, name, f"Run 'flip health' on {peer}")
 
 
 def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
-    """Return the alarm for unserved data points; a host setting may spare some that are held."""
+    """Return the alarm for unserved data points, with the causes that are known.
+
+    Some of them may have an owner, but a host setting there may keep them from answering.
+    """
     unserved = system["unserved"]
     hindered = system.get("hindered", {})
     blocked = system.get("blocked", {})
     starting = system.get("starting", {})
     affected = {id: sorted(set(data) & set(unserved)) for id, data in hindered.items()}
     held = {id: data for id, data in affected.items() if data}
-    spared = {datum for data in held.values() for datum in data}
-    vacant = [datum for datum in unserved if datum not in spared]
+    held_anywhere = {datum for data in held.values() for datum in data}
+    vacant = [datum for datum in unserved if datum not in held_anywhere]
     parts = [f"no node serves {few(vacant, NAMED)}"] if vacant else []
     parts += (
         f"{id} holds {few(data, NAMED)}, but a missing route or a host setting there may keep them"
@@ -373,7 +385,7 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{warning}"
         remedy = f"Start flip on {few(down, NAMED)}"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=remedy)
-    elif left and (warning or at_risk):
+    elif left and (warning or at_risk):  # a planned stop is a problem only if it leaves a risk
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{warning}"
         remedy = f"Start flip on {few(left, NAMED)}"
         yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=remedy)
@@ -397,6 +409,7 @@ def _contact_problems(status: NodeStatus, missing: list[str]) -> Iterator[Alarm]
 
 def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
     """Yield the problems that prevent this node from serving its data points."""
+    # The systems whose trouble an alarm already explains; NO_WATCHDOG has it as its subject.
     explained = {alarm["system"] for alarm in _active(status) if alarm["code"] in ROOT_CAUSES}
     explained |= {
         alarm["subject"] for alarm in _active(status) if alarm["code"] == AlarmCode.NO_WATCHDOG
@@ -404,6 +417,7 @@ def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
     for name, system in status["systems"].items():
         alarmed = name in explained
         for check in checks_of(system):
+            # A role check that answers but fails only says that this node is a standby.
             is_standby = check.get("role") and not check.get("silent")
             if check["fit"] is not False or is_standby:
                 continue

@@ -114,17 +114,20 @@ def availability(node: NodeParts) -> Availability:
     absent = []
     alarm = None if node.consensus is None else node.consensus.alarm
     if alarm is not None and alarm.code is AlarmCode.NODE_REMOVED:
-        return Availability(Assessment({}, []), [])  # its former peers tell it nothing
+        # Its former peers tell it nothing.
+        return Availability(Assessment(data={}, risks=[]), absent=[])
     hosts = {member.id: server_view(node, member) for member in node.membership.roster}
     configured = Layout(dict(config.servers), dict(config.systems))
     revision = None if node.consensus is None else node.consensus.revision
     if revision is not None and revision.number == config.revision:
+        # The file may list servers that are not members, which the active configuration omits.
         absent = sorted(revision.wanted.keys() - hosts.keys())
-        hosts |= dict.fromkeys(absent, ServerView("is absent"))
+        hosts |= dict.fromkeys(absent, ServerView(absence="is absent"))
         if absent:
             configured = layout(revision.file)
     transitions = {name: node.moves.handovers.of(system) for name, system in config.systems.items()}
     assessment = verdict(config, configured, hosts, transitions)
+    # A data point that a later revision has removed is not meant to be served.
     is_removed = node.reconciler.cluster_view.newest.is_removed
     for name, service in assessment.data.items():
         service["unserved"] = [
@@ -180,6 +183,7 @@ def _present_peer_view(node: NodeParts, member: Member, state: State) -> ServerV
         return ServerView("is unreachable", record, credible, responds=state is State.ALIVE)
     points = ((name, datum) for name, system in config.systems.items() for datum in system.data)
     same_config = record is not None and record.config_digest == config.digest
+    # The record refers to peers by their place among the servers, which needs the same digest.
     impaired = reported(record, config.servers if same_config else (), points)
     return ServerView(_absence(member), record, claims, impairments=impaired)
 
@@ -285,11 +289,11 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
         "claims_known": is_me or member.claims is not None,
         "paused": bool(node.reconciler.pauses) if is_me else reported(record).paused,
         # The local record lags until the reconciliation pass ends, so use the live claims.
-        "systems": _claims(
+        "systems": _claimed_by_system(
             node.reconciler.claims() if is_me else member.claims,
-            server.systems,
-            record,
-            node.reconciler.roles.states.keys() & server.systems,
+            listed=server.systems,
+            record=record,
+            roles=node.reconciler.roles.states.keys() & server.systems,
         ),
     }
 
@@ -318,7 +322,7 @@ def _compare(record: Record | None, digest: bytes) -> str:
     return "same" if record.config_digest == digest else "differs"
 
 
-def _claims(
+def _claimed_by_system(
     claims: Claims | None,
     listed: tuple[str, ...],
     record: Record | None,
@@ -419,12 +423,16 @@ def _check(node: NodeParts, results: CheckResults) -> Check:
 
 
 def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> str | None:
-    """Return why a data point has not reached its desired state here, or None if it has."""
+    """Return why a data point has not reached its desired state here.
+
+    If it has, return why this node refuses a peer the lease on it, or else None.
+    """
     name = reconciler.system.name
     holding = reconciler.holdings.get(datum, Holding())
     wanted = datum in reconciler.wanted
     held = holding.phase is Phase.HELD
-    if wanted == held and holding.phase in (None, Phase.HELD):
+    in_desired_state = wanted == held and holding.phase in (None, Phase.HELD)
+    if in_desired_state:
         return lease_status.why_withheld(node, name, datum)
     return (
         _waits_for_hook(reconciler, holding)

@@ -22,6 +22,7 @@ INTERVAL = 1.0  # seconds between later reports
 QUORUM_WAIT = 5.0  # seconds for which a node without quorum delays the boot of its host
 STARTUP_LIMIT = 60.0  # seconds for which any node does; below the units' TimeoutStartSec
 EXTENSION = 15.0  # seconds after its last report at which systemd kills a stopping node
+_REPORTS_PER_TIMEOUT = 4  # of systemd's watchdog, at least, so that a late one does no harm
 NAMED = 5  # nodes that a message lists
 
 _log = Logger()
@@ -44,7 +45,8 @@ class SystemdReporter:
         if self._link.enabled:
             self._parts = parts
             self._progress = StartupProgress(parts)
-            self._began = self._last_quorum = self._clock.seconds()
+            self._began = self._clock.seconds()
+            self._last_quorum = self._began  # the wait for quorum counts from here
             self._reporting = True
             self._timers.start(0, self._report)
 
@@ -64,8 +66,8 @@ class SystemdReporter:
         self._timers.stop()
 
     def _schedule(self, interval: float, report: Callable[..., None], *args: bool) -> None:
-        watchdog = self._link.watchdog or math.inf
-        self._timers.start(min(interval, watchdog / 4), report, *args)
+        watchdog = self._link.watchdog or math.inf  # its timeout in seconds
+        self._timers.start(min(interval, watchdog / _REPORTS_PER_TIMEOUT), report, *args)
 
     def _report_stop(self, restarting: bool) -> None:
         self._schedule(INTERVAL, self._report_stop, restarting)
@@ -107,7 +109,8 @@ class SystemdReporter:
         if self._parts.membership.has_quorum:
             self._last_quorum = now
         quorum_wait = max(QUORUM_WAIT, self._parts.config.ping_timeout)
-        if now - self._last_quorum < quorum_wait and now - self._began < STARTUP_LIMIT:
+        expects_quorum = now - self._last_quorum < quorum_wait
+        if expects_quorum and now - self._began < STARTUP_LIMIT:
             return awaited
         _log.warn(
             "still waiting for {awaited} after {seconds:.0f} s; reporting this node to systemd as"
@@ -139,7 +142,7 @@ class StartupProgress:
         self._parts = parts
         self._asking: set[str] = set()  # the peers with a ping in flight
         self._record: Record | None = None  # this node's, which the peers must acknowledge
-        self._record_since = math.inf
+        self._record_since = math.inf  # when `_inform` first saw that record
 
     def check(self) -> str | None:
         """Return what this node is waiting for, or None if its startup is complete.

@@ -38,7 +38,7 @@ def converted(value: Any, declared: Any) -> Any:
         return value
     if kind is int and declared in (int, float) and abs(value) <= LARGEST:
         return declared(value)
-    origin, inner = _parts(declared)
+    origin, inner = _parts(declared)  # such as `list` and `(str,)` for `list[str]`
     is_optional = origin in (Union, UnionType) and inner[1:] == (NoneType,)
     if is_optional:
         return None if value is None else converted(value, inner[0])
@@ -72,6 +72,7 @@ def _converted_container(value: Any, declared: Any) -> Any:
         }
     if kind is dict and is_typeddict(declared):
         fields = _fields(declared)
+        # It has every required key, and no unknown one.
         if declared.__required_keys__ <= value.keys() <= fields.keys():
             return {key: converted(entry, fields[key]) for key, entry in value.items()}
     raise Nonconforming

@@ -2,6 +2,8 @@
 
 A restart that is known to follow a failure counts as a failed verification. Any other one may be a
 worker that recycles itself, so it can only raise a warning.
+
+A *survey* is the periodic query of systemd by `UnitWatch`.
 """
 
 from __future__ import annotations
@@ -46,7 +48,8 @@ class RestartHistory(msgspec.Struct, frozen=True):
         was_reset = unit.restarts < self.count  # by a stop and a start
         added = unit.restarts if was_reset else unit.restarts - self.count
         times = [time for time in self.times if now - time < WINDOW]
-        times += [now] * min(max(added, crashes), REPEATED)
+        new_restarts = max(added, crashes)
+        times += [now] * min(new_restarts, REPEATED)  # the alarm needs no more
         absences = 0 if unit.active else self.absences + 1
         return RestartHistory(unit.restarts, tuple(times[-REPEATED:]), absences)
 
@@ -112,6 +115,7 @@ class UnitRestarts:
         return None
 
     def _crashed(self, service: str, result: str) -> None:
+        """Report the failure of the unit that systemd knows as `service`, if this node holds it."""
         for system, datum, name in list(self._held()):
             if name in self._units and self._units[name].id == service:
                 self._crashes[name] += 1

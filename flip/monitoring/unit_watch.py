@@ -27,10 +27,12 @@ from flip.wire.eligibility import ExclusionCause
 
 PERIOD = 10.0  # seconds between two surveys
 PERMISSION_PERIOD = 60.0  # the same for permissions, which cost a process per unit
+_STRAYS_NAMED = 32  # units that the command in a remedy lists
 TOLERATED = 2  # consecutive surveys that a busy systemd may leave unanswered
 SUBJECT = " units"  # of the exclusion before the first survey; no health check has this name
 
-Surveyor = Callable[[Sequence[System], bool], Deferred[Survey]]  # see `HostAccess.units`
+# Takes the systems, and whether to check permissions too; see `HostAccess.units`.
+Surveyor = Callable[[Sequence[System], bool], Deferred[Survey]]
 
 _log = Logger()
 
@@ -54,9 +56,10 @@ def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
     claims = {} if current is None else current.claims()
     kept = (datum for datum, phase in claims.items() if phase is not Phase.RELEASING)
     paused = system.name in reconciler.pauses
-    return bool(survey.faults_of(system)) and not any(
-        paused or survey.runs(system, datum) for datum in kept
-    )
+    if not survey.faults_of(system):
+        return False
+    stays_owner = any(paused or survey.runs(system, datum) for datum in kept)
+    return not stays_owner
 
 
 class UnitWatch:
@@ -83,18 +86,19 @@ class UnitWatch:
         self._is_local = is_local
         self._restarts = UnitRestarts(clock, reconciler, crash_source)
         self._timers = Timers(clock)
-        self._systems: list[System] = []
-        self._survey: Survey | None = None
-        self._excluded: frozenset[str] = frozenset()
+        self._systems: list[System] = []  # this node's systems that have units
+        self._survey: Survey | None = None  # the latest that counts; None before the first
+        self._excluded: frozenset[str] = frozenset()  # the systems that faults keep it out of
         self._suspects: set[str] = set()  # the strays of the last survey, before confirmation
         self._strays: dict[str, list[str]] = {}  # by system
-        self._permissions_due = 0.0
+        self._permissions_due = 0.0  # when to check them again; 0.0 means in the next survey
         self._unanswered = 0  # consecutive surveys that systemd has not answered
-        self._busy = False
+        self._busy = False  # a survey is in progress
 
     def start(self) -> None:
         """Begin to survey. Until the first result, peers hand nothing over to this node."""
         self._systems = self._configured()
+        # Apply the exclusions that `resume` has restored.
         self._exclude(self._excluded.intersection(system.name for system in self._systems))
         if self._systems and self._survey is None:
             names = (system.name for system in self._systems)
@@ -142,7 +146,10 @@ class UnitWatch:
                 yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, name, faults[0].remedy)
             if strays := self._strays.get(name):
                 message = f"{name}: {few(strays)} runs on this host, which is not its owner"
-                action = f"Run as root: systemctl stop {shlex.join(reversed(strays[:32]))}"
+                # The units are in start order, so they are stopped in reverse.
+                action = (
+                    f"Run as root: systemctl stop {shlex.join(reversed(strays[:_STRAYS_NAMED]))}"
+                )
                 yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
         yield from self._restarts.alarms()
 
@@ -189,9 +196,10 @@ class UnitWatch:
             self._permissions_due = 0.0  # they are unknown for a faulty unit
         elif permissions:
             self._permissions_due = self._clock.seconds() + PERMISSION_PERIOD
-        self._unanswered = self._unanswered + 1 if survey.running is None else 0
+        is_answered = survey.running is not None
+        self._unanswered = 0 if is_answered else self._unanswered + 1
         if self._survey is not None and 0 < self._unanswered <= TOLERATED:
-            return
+            return  # keep the previous findings
         if self._survey is None:
             self._reconciler.eligibility.remove(ExclusionCause.UNCHECKED, subject=SUBJECT)
         self._survey = survey
@@ -201,7 +209,7 @@ class UnitWatch:
             )
         )
         self._find_strays(survey)
-        if survey.running is not None:
+        if is_answered:
             self._restarts.surveyed(survey.restarting)
 
     def _exclude(self, names: frozenset[str]) -> None:

@@ -2,6 +2,11 @@
 
 Is it served? By exactly one node, or by all that should in a replicated system? Would it still be
 served after the loss of any one host? The placement and the quorum rules are those of the nodes.
+
+`_service` answers the first two, and `_Cluster.obstacle` the third. A *gap* is a data point that no
+host serves: it is *moving* during a planned handover that is on schedule, and otherwise *unserved*.
+The *defects* of a host are the faults that it reports and that its claims do not show
+(`flip.wire.impairments.Defects`).
 """
 
 from __future__ import annotations
@@ -104,7 +109,7 @@ def verdict(
     :param configured: the configuration as written, which also has servers that are not members.
     :param hosts: the servers of both.
     """
-    current = _Cluster(config, configured, hosts)
+    current = _Cluster(config, configured, hosts)  # it holds no outdated node back
     data = {
         name: _service(
             current, config.systems.get(name, system), transitions.get(name, Transitions())
@@ -115,7 +120,7 @@ def verdict(
     redundant = [
         system
         for name, system in config.systems.items()
-        if system.data and sum(name in server.systems for server in configured.servers.values()) > 1
+        if system.data and _server_count(configured, name) > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
     activating = any(changes.activating for changes in transitions.values())
@@ -129,6 +134,10 @@ def verdict(
                     risks.setdefault((risk.code, risk.subject), risk)
     failures = [*_overdue_starts(hosts), *_peer_failures(config, hosts, transitions)]
     return Assessment(data, [*failures, *risks.values()])
+
+
+def _server_count(configured: Layout, system: str) -> int:
+    return sum(system in server.systems for server in configured.servers.values())
 
 
 def _overdue_starts(hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
@@ -189,7 +198,8 @@ def _stuck_releases(
     action = f"See 'flip status' on {id}"
     for name, changes in transitions.items():
         claims = host.claims.get(name, {})
-        late = changes.overdue.union(_of(config.systems[name], defects.failing & defects.leftover))
+        failing_cleanups = _of(config.systems[name], defects.failing & defects.leftover)
+        late = changes.overdue.union(failing_cleanups)
         if stuck := sorted(datum for datum in late if claims.get(datum) is Phase.RELEASING):
             text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
             yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
@@ -229,6 +239,7 @@ def _service(cluster: _Cluster, system: System, transitions: Transitions) -> Dat
         twice, unreleased = _twice(cluster, system, transitions)
     else:
         replicas = cluster.replicas(system)
+        # After a change, the replicas are expected to fill all gaps.
         moving = set(gaps if transitions.reconfigured and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     unserved = [datum for datum in gaps if datum not in moving]
@@ -350,6 +361,7 @@ def _twice(
     absent = any(host.absence for host in cluster.hosts.values())
     for host in cluster.hosts.values():
         defects = host.impairments.defects
+        # An address that a host has without a claim is one more copy.
         holders.update(_of(system, defects.stray) - host.claims.get(system.name, {}).keys())
         if absent:
             holders.update(_of(system, defects.contested))
@@ -374,8 +386,8 @@ def _claimed_copies(
     holders: Counter[str] = Counter()
     pending: dict[str, list[str]] = {}
     for id, host in cluster.hosts.items():
-        # A starting node also runs `down` as a precaution, for resources that it never had.
         leftover = _of(system, host.impairments.defects.leftover)
+        # A starting node also runs `down` as a precaution, for resources that it never had.
         cleaning = id in transitions.starting
         claims: Mapping[str, Phase] = host.claims.get(system.name, {})
         if leftover and _exclusion(host, system) is ExclusionCause.PROGRAM:
@@ -384,7 +396,7 @@ def _claimed_copies(
             overdue = datum in leftover or (phase is Phase.RELEASING and not cleaning)
             if phase is Phase.HELD:
                 holders[datum] += 1
-            elif overdue and not transitions.narrowed:
+            elif overdue and not transitions.narrowed:  # former replicas have time to release
                 pending.setdefault(datum, []).append(id)
     return holders, pending
 
@@ -404,9 +416,12 @@ def _moving(
         defects = host.impairments.defects
         planned -= _of(system, defects.missing | defects.blocked)  # it had arrived, or cannot
     if any(host.absence for host in cluster.hosts.values()):
-        planned -= system.fenced  # that host cannot report its release, so its lease must expire
+        # Voters must not grant the `fenced` data points yet. An absent host cannot report its
+        # release of them, so they wait until its lease has expired.
+        planned -= system.fenced
     if not planned or cluster.obstacle(system) is not None:
         return set()
+    # A data point that would return to the owner that has given it up is a repair, not a move.
     return {
         datum
         for owner, data in cluster.placement(system).items()
@@ -457,16 +472,17 @@ class _Cluster:
         records = {id: host.record for id, host in self.running.items() if host.record}
         self._outdated = set() if activating else outdated_among(records)
         self._confirmed = sum(host.confirmed for host in hosts.values())
+        # The nodes that have quorum. This comes last, because it needs the fields above.
         self._quorate = {id for id in self.running if self._has_quorum(id)}
 
     def _has_quorum(self, id: str) -> bool:
         """Return whether a node has quorum, and the nodes that it lacks cannot vote it down."""
         config = self._config
-        cut = len(self._cut.get(id, ()))
+        cut = len(self._cut.get(id, ()))  # the number of peers that it cannot reach
         reached = len(self.running) - cut + self._confirmed
         witnessed = not self.running[id].impairments.no_witness
         quorate = has_quorum(config, reached, witnessed=witnessed, confirmed=self._confirmed)
-        return quorate and not (cut and can_vote_down(config, cut, witnessed=True))
+        return quorate and not (cut and can_vote_down(config, voters=cut, witnessed=True))
 
     def _detects_loss(self) -> bool:
         """Return whether the nodes that have quorum can vote the lost host down."""
@@ -481,12 +497,14 @@ class _Cluster:
         return {id: self.running[id].record for id in able}
 
     def _is_held_back(self, id: str, system: System) -> bool:
-        """Return whether a node's configuration keeps it from serving any data point (R7)."""
+        """Return whether a node's configuration keeps it from serving all of a system (R7)."""
         if id not in self._outdated:
             return False
+        # It may serve only if the newest configuration leaves all of the data points unchanged.
         return comparison_of(self.running[id].record, system.name) != COMPLETE
 
     def _candidates(self, system: System) -> Candidates:
+        """Return the servers among which the placement would divide a system."""
         records = self._servers(system).items()
         name = system.name
         states = {id: eligibility_state(record, name) for id, record in records}
@@ -497,7 +515,10 @@ class _Cluster:
         return candidates(states, system.all_unfit, demotions)
 
     def served(self, id: str, system: System, releasing: Mapping[str, str]) -> set[str]:
-        """Return the data points that a host serves. An address on a dead link does not answer."""
+        """Return the data points that a host serves. An address on a dead link does not answer.
+
+        :param releasing: see `Transitions.releasing`.
+        """
         host = self.hosts[id]
         cause = _exclusion(host, system)
         if not host.responds or (cause is ExclusionCause.LINK and system.provider):
@@ -546,7 +567,7 @@ class _Cluster:
         if not (owners <= self._quorate and self._detects_loss()):
             text = f"if {self._lost} fails, there is no quorum to fail over"
             alarm = Alarm(AlarmCode.QUORUM_AT_RISK, _because(text, self._quorum_causes()))
-            if any(self._quorum_causes()):
+            if any(self._quorum_causes()):  # otherwise the configuration itself has no spare vote
                 return alarm
             return alarm._replace(action=_quorum_remedy(self._config))
         needed = majority(len(system.voters))
@@ -565,7 +586,7 @@ class _Cluster:
         if TOPOLOGIES[system.type].single_owner or system.on_isolation != "hold":
             return False
         data = set(system.data)
-        return any(data <= self.served(id, system, {}) for id in chosen.servers)
+        return any(data <= self.served(id, system, releasing={}) for id in chosen.servers)
 
     def _fewest_voters(self, system: System, owners: set[str]) -> int:
         """Return how many working lease voters the worst connected of `owners` reaches."""
@@ -606,6 +627,7 @@ class _Cluster:
         yield from self._cuts()
 
     def _cuts(self) -> Iterator[str]:
+        """Describe each missing direct link, once per pair."""
         for id, peers in self._cut.items():
             yield from (f"{id} cannot reach {peer} directly" for peer in sorted(peers) if id < peer)
 
