@@ -105,7 +105,7 @@ def _run(argv: Sequence[str] | None) -> int:
     words = sys.argv[1:] if argv is None else argv
     command = words[0] if words and words[0] in COMMANDS else None
     parser = command_line(command)
-    args = argparse.Namespace(command=None)
+    args = argparse.Namespace(command=None)  # made here, so that it exists if parsing fails
     try:
         parser.parse_args(words, args)
         if args.run is None:
@@ -114,6 +114,7 @@ def _run(argv: Sequence[str] | None) -> int:
         with escaped_output():
             code: int = args.run(args)
     except SystemExit as end:  # raised by argparse, and for an invalid configuration
+        # Monitoring systems would take a usage error of `flip health` for CRITICAL.
         if args.command == "health" and end.code == MISTYPED:
             return UNKNOWN
         return end.code if isinstance(end.code, int) else 0

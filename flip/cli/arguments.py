@@ -79,7 +79,10 @@ def control_socket(args: argparse.Namespace) -> Path:
 def _socket_in_file(args: argparse.Namespace) -> Path | None:
     """Return the socket of the node that ``-c`` selects, or None if the file must be validated.
 
-    A node can run although its file is outdated, or has a key file that this user cannot read.
+    The validation is avoided because a node can run although its file is outdated, or has a key
+    file that this user cannot read.
+
+    If nothing names the node, but exactly one of the file's servers runs here, set `args.id` to it.
     """
     from flip.config.parsing.document import UnparsableDocument, read
     from flip.config.unvalidated import locate
@@ -92,20 +95,22 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
         return None
     if not isinstance(document.value, dict):
         return None
-    located = locate(args.config, document, args.id)
+    located = locate(args.config, document, args.id)  # the node's ID and paths, or None
     requested_id = args.id or os.environ.get("FLIP_ID")
     if requested_id and located is not None:
         _, paths = located
         # If a made-up ID gets the same socket, the path does not tell which node listens there.
-        made_up = locate(args.config, document, f"{requested_id}-other")
-        if made_up is not None and made_up[1].control == paths.control:
-            refuse_other_node(requested_id, paths.control)
+        if made_up := locate(args.config, document, f"{requested_id}-other"):
+            _, made_up_paths = made_up
+            if made_up_paths.control == paths.control:
+                refuse_other_node(requested_id, paths.control)
     if not requested_id and "id" not in document.value:
         matching_id = None if located is None else located[0]
         running_id = _only_running_server(args.config, document.value, matching_id)
         if running_id is not None:
             args.id = running_id
             located = locate(args.config, document, args.id)
+    # `flip reload` is about to commit the file, so that command always validates it first.
     if args.command == "reload" or located is None:
         return None
     id, paths = located
@@ -146,7 +151,8 @@ def load_config(args: argparse.Namespace) -> Config:
 
 def load_cluster(args: argparse.Namespace) -> Config:
     """Load the configuration like `load_config`, but without requiring a node ID."""
-    return or_exit(lambda: config.load_cluster(args.config, id=args.id)[0])
+    loaded, _settings = or_exit(lambda: config.load_cluster(args.config, id=args.id))
+    return loaded
 
 
 def add_placement(parser: argparse.ArgumentParser) -> None:
@@ -161,6 +167,7 @@ def add_placement(parser: argparse.ArgumentParser) -> None:
 def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedCluster:
     """Return the cluster of ``-c``, with the committed placement if this host has it.
 
+    :param file_only: behave as if ``--file-only`` were given.
     :raises ConfigError: the file is invalid.
     """
     from flip.cli.committed import FILE_ALONE, PlacedCluster, as_committed
@@ -178,7 +185,8 @@ def load_json(path: str) -> Mapping[str, Any]:
     """
     from flip.consensus.revision import LARGEST
 
-    return or_exit(lambda: config.load_cluster(path, most=LARGEST)[1])
+    _, settings = or_exit(lambda: config.load_cluster(path, most=LARGEST))
+    return settings
 
 
 def or_exit(load: Callable[[], T]) -> T:

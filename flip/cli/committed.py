@@ -1,8 +1,11 @@
-"""The committed placement for `flip plan` and `flip simulate`, from a local state directory.
+"""The committed placement for commands such as `flip plan`, from a local state directory.
 
 A *revision* is a configuration that the cluster has committed. It may record default owners that
 differ from those that follow from a file alone. A node's *base* is its file as it last accepted it,
 so the difference between file and base is what the operator has edited since.
+
+Throughout, `path` is the file that the command was given, and `file` is its JSON value. `shared`
+and `local` select the cluster-wide and the node-local settings of such a value.
 """
 
 from __future__ import annotations
@@ -45,11 +48,27 @@ class PlacedCluster(NamedTuple):
     source: str
 
 
+class _LocalNode(NamedTuple):
+    """A node on this host that has stored a revision.
+
+    :ivar state: its consensus state, with the `number` and the encoded `document` of the revision.
+    :ivar is_node_file: whether it is running, from the file that the command was given.
+    """
+
+    id: str
+    state: AcceptorState
+    is_node_file: bool
+
+
 def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
-    """Combine a file with the revision of a node on this host that is in the same cluster."""
+    """Combine a file with the revision of a node on this host that is in the same cluster.
+
+    Without such a node, return `config` as it is.
+    """
     for id, state, is_node_file in _local_nodes(path, file):
         revision = decode(state.document)
         servers = layout(revision.file).servers
+        # One server with the same ID and address is enough, because the file may be edited.
         is_same_cluster = any(
             name in servers and servers[name].ip == server.ip
             for name, server in config.servers.items()
@@ -58,12 +77,11 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
             continue
         wanted, explanation = _wanted(shared(file), state, revision, is_node_file=is_node_file)
         with suppress(ConfigError):  # the edits are invalid for the committed configuration
-            assemble(path, wanted, id=next(iter(wanted["servers"])), needs_socket=False)
-            if wanted is not revision.file:
+            _assembled(path, wanted)  # only to validate them
+            if wanted is not revision.file:  # build the revision that would commit the edits
                 revision = with_file(revision, encode(revision), wanted)
-            return _cluster(
-                path, file, revision, f"revision {state.number} from node {id}{explanation}"
-            )
+            source = f"revision {state.number} from node {id}{explanation}"
+            return _cluster(path, file, revision, source)
     return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
 
 
@@ -79,8 +97,9 @@ def running_node(path: str, cluster: PlacedCluster) -> Path | None:
 
 def _is_same(cluster: PlacedCluster, revision: int, file: Values) -> bool:
     """Return whether a node's committed revision and settings are those of `cluster`."""
-    if not cluster.config.revision:
+    if not cluster.config.revision:  # without a revision, only the settings can be compared
         return equivalent(shared(cluster.file), file)
+    # A different cluster may have the same revision number, but shares no server address.
     theirs = {(server.ip, server.port) for server in layout(file).servers.values()}
     ours = {(server.ip, server.port) for server in cluster.config.servers.values()}
     return revision == cluster.config.revision and not ours.isdisjoint(theirs)
@@ -94,8 +113,11 @@ def _sockets_in_file(path: str) -> Iterator[Path]:
         document = read_document(path)
         for id in servers_of(document.value):
             located = locate(path, document, id)
-            if located is not None and os.path.exists(located[1].control):
-                yield located[1].control
+            if located is None:
+                continue
+            _, paths = located
+            if os.path.exists(paths.control):
+                yield paths.control
 
 
 def local_configs(path: str, file: Values) -> Iterator[Config]:
@@ -105,7 +127,7 @@ def local_configs(path: str, file: Values) -> Iterator[Config]:
     """
     for id, state, _ in _local_nodes(path, file):
         settings = decode(state.document).cluster_settings()
-        if id in settings["servers"]:
+        if id in settings["servers"]:  # otherwise, the node has been removed
             yield assemble(path, settings, id=id, needs_socket=False)
 
 
@@ -114,14 +136,18 @@ def _wanted(
 ) -> tuple[Values, str]:
     """Return the settings to use for `file`, and a phrase that explains the choice.
 
+    If `file` has no edits to commit, the result is the very object `revision.file`.
+
     :param is_node_file: whether `file` is the one that the running node uses.
     """
     base = base_of(state)
     if equivalent(file, revision.file):
         return revision.file, ""
+    # If the base is unknown, the node's own file is assumed to be merely outdated.
     is_unedited = is_node_file if base is None else equivalent(file, base)
     if is_unedited:
         return revision.file, ", not the file, which differs"
+    # A base without "cluster" is the minimal file of `flip join`, which is no basis for a merge.
     if is_node_file and base is not None and "cluster" in base:
         merged = merge(base, file, revision.file)
         if not merged.conflicts:
@@ -134,14 +160,28 @@ def _cluster(path: str, file: Values, revision: Revision, source: str) -> Placed
     settings = revision.cluster_settings()
     # A witness is node-local, but decides the quorum.
     settings |= {name: value for name, value in local(file).items() if name == "witness"}
-    config = assemble(path, settings, id=next(iter(settings["servers"])), needs_socket=False)
-    return PlacedCluster(with_revision(config, revision.number, revision.homes), settings, source)
+    config = _assembled(path, settings)
+    default_owners = revision.homes
+    return PlacedCluster(with_revision(config, revision.number, default_owners), settings, source)
 
 
-def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, bool]]:
-    """Yield the ID and state of each local node with a revision, and whether it uses `path`."""
-    running = files_here()
-    candidates = [(id, path, Document(dict(file), (), OWNERS_ONLY)) for id in file["servers"]]
+def _assembled(path: str, settings: Values) -> Config:
+    """Build the configuration of the first server; the placement is the same for all of them.
+
+    :raises ConfigError: the settings are invalid.
+    """
+    return assemble(path, settings, id=next(iter(settings["servers"])), needs_socket=False)
+
+
+def _local_nodes(path: str, file: Values) -> Iterator[_LocalNode]:
+    """Yield those of the file's servers, and of the running nodes, that have a revision here.
+
+    A running node that is also in the file can be yielded twice.
+    """
+    running = files_here()  # the path of each running node's file, by ID
+    given = Document(dict(file), faults=(), mode=OWNERS_ONLY)
+    # Each is a node's ID, with the path and content of a file that may name its state directory.
+    candidates = [(id, path, given) for id in file["servers"]]
     for id, node_file in running.items():
         with suppress(ConfigError):
             candidates.append((id, node_file, read_document(node_file)))
@@ -155,10 +195,10 @@ def _local_nodes(path: str, file: Values) -> Iterator[tuple[str, AcceptorState, 
         if not os.path.lexists(paths.state_dir / AGREEMENT):
             continue
         try:
-            state = stored(node_file, paths.state_dir, str)
+            state = stored(node_file, paths.state_dir, fresh=str)  # unused, as the state exists
         except ConfigError as error:
             print(f"warning: {error.problems[0].message}", file=sys.stderr)
             continue
-        if state.number:
+        if state.number:  # 0 until the first revision
             uses_path = id in running and Path(running[id]).resolve() == Path(path).resolve()
-            yield id, state, uses_path
+            yield _LocalNode(id, state, is_node_file=uses_path)

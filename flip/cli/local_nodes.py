@@ -67,6 +67,7 @@ def _select(id: str | None, nodes: dict[Path, _Identity], silent: Sequence[Path]
     matching = [control for control, (node_id, _) in nodes.items() if node_id == id]
     if matching:
         return matching[0] if len(matching) == 1 else None
+    # A silent socket cannot be asked, but by default it is named after its node.
     matching = [control for control in silent if control.stem == id]
     if len(matching) == 1:
         return matching[0]
@@ -99,6 +100,7 @@ def explained(error: FlipError) -> str:
 
 
 def _is_configured() -> bool:
+    """Return whether this host has the configuration file of the system service."""
     return os.path.exists(paths.SYSTEM_FILE)
 
 
@@ -158,20 +160,22 @@ def belongs_to_other_user(file: str, id: str | None) -> bool:
     if as_user is None:
         return False
     node_id, user_paths = as_user
-    as_service = locate(file, document, node_id, {}, user=0)  # the service has the paths of root
+    # The system service has the default paths of root.
+    as_service = locate(file, document, node_id, environ={}, user=0)
     if as_service is None:
         return False
     _, service_paths = as_service
     if user_paths.control == service_paths.control:
-        return False
+        return False  # the path is the same for every user
     state_owners = {_owner(user_paths.state_dir), _owner(service_paths.state_dir)} - {None}
-    if user in (*state_owners, _owner(service_paths.state_dir.parent)):
+    is_service_user = _owner(service_paths.state_dir.parent) == user
+    if user in state_owners or is_service_user:
         return False
     return bool(state_owners) or _owner(Path(file)) != user
 
 
 def _owner(path: Path) -> int | None:
-    """Return the numeric ID of a path's owner, or None if the path does not exist."""
+    """Return the numeric ID of a path's owner; None if it does not exist, or `HIDDEN`."""
     try:
         return path.stat().st_uid
     except OSError as error:

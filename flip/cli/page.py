@@ -13,7 +13,8 @@ from typing import Any, NamedTuple, TextIO, cast
 from flip.escaping import escape_line, escape_text
 
 NARROWEST = 8  # minimum width of a truncated table column
-GAP = "  "
+_NARROWEST_PARAGRAPH = 40  # columns, even on a narrower terminal
+GAP = "  "  # between table columns
 # ANSI escape sequences.
 HOME = "\x1b[H"
 CLEAR_LINE = "\x1b[K"
@@ -49,7 +50,8 @@ class Page:
         self._styled = terminal and os.environ.get("TERM", "dumb") != "dumb"
         self._codes = _style_codes()
         self.width = shutil.get_terminal_size().columns
-        self._lines_left: int | None = None  # lines left on the screen while redrawing
+        # The free lines on the screen during a redraw; None until the first `begin`.
+        self._lines_left: int | None = None
 
     def begin(self) -> None:
         """Start redrawing the screen from the top; do nothing unless output is a terminal."""
@@ -68,7 +70,7 @@ class Page:
             self._file.flush()
 
     def line(self, *cells: Cell | str) -> None:
-        """Print the cells on one line."""
+        """Print the cells on one line; during a redraw, drop it if the screen is full."""
         if self._lines_left is not None and self._file is not None:
             if self._lines_left <= 0:
                 return
@@ -79,6 +81,7 @@ class Page:
             text = "".join(_with_style(part, self._codes) for part in parts)
         else:
             text = "".join(part.text for part in parts).rstrip()
+        # Escape the characters that the stream cannot encode.
         encoding = getattr(self._file, "encoding", None) or "utf-8"
         text = text.encode(encoding, "backslashreplace").decode(encoding)
         print(text, file=self._file, flush=self._styled)
@@ -86,10 +89,14 @@ class Page:
     def paragraph(self, lead: Cell, text: str) -> None:
         """Print `lead` followed by `text`, wrapped with a hanging indent."""
         lead_text = _printable(lead).text
+        # Align with the text after the lead, but use at most half of the width for that.
         indent = " " * min(len(lead_text) + 1, self.width // 2)
         text = f"{lead_text} {_printable(text).text}"
         first, *others = textwrap.wrap(
-            text, max(self.width, 40), subsequent_indent=indent, break_on_hyphens=False
+            text,
+            max(self.width, _NARROWEST_PARAGRAPH),
+            subsequent_indent=indent,
+            break_on_hyphens=False,
         )
         end = len(lead_text)
         self.line(Cell(first[:end], lead.style), first[end:])
@@ -145,12 +152,13 @@ def _printable(cell: Cell | str) -> Cell:
 
 
 def _truncate(text: str, width: int) -> str:
-    return text if len(text) <= width else text[: width - 3] + "..."
+    return text if len(text) <= width else text[: width - len("...")] + "..."
 
 
 def listing(data: Sequence[str], lead: str = "") -> Cell:
     """Return a cell that shows `lead` and as much of the list as fits."""
-    return Cell(lead + ", ".join(data) if data else "-", data=data, lead=lead)
+    text = f"{lead}{', '.join(data)}" if data else "-"
+    return Cell(text, data=data, lead=lead)
 
 
 def listed(data: Sequence[str], width: int) -> str:
@@ -164,7 +172,8 @@ def listed(data: Sequence[str], width: int) -> str:
         if len(longer) + len(" ...") > width:
             break
         text = longer
-    return f"{text} ..." if text.endswith(",") else str(len(data))
+    has_items = text.endswith(",")
+    return f"{text} ..." if has_items else str(len(data))
 
 
 def when(seconds: float, form: str = "%d %b %H:%M:%S") -> str:
@@ -178,7 +187,7 @@ def when(seconds: float, form: str = "%d %b %H:%M:%S") -> str:
 
 
 def lasted(seconds: float) -> str:
-    """Format a duration in a unit that suits its length."""
+    """Format a duration in the smallest unit in which it is below 100, or else in days."""
     if seconds < 10:
         return f"{seconds:.1f} s"
     for unit, length in (("s", 1), ("min", 60), ("h", 3600)):

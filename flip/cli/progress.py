@@ -27,6 +27,7 @@ Progress = dict[str, Any]
 def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) -> Progress:
     """Print the progress until it ends, and return the last one; the caller prints a failure.
 
+    :param name: begins each printed line.
     :param ask: requests the progress, given the seconds since the wait began.
     """
     began = time.monotonic()
@@ -44,7 +45,8 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
             text = "this node does not respond"
         if progress["state"] != "unknown":
             last_known_at = time.monotonic()
-        if progress["state"] == "failed" or time.monotonic() - last_known_at > PATIENCE:
+        unknown_for = time.monotonic() - last_known_at
+        if progress["state"] == "failed" or unknown_for > PATIENCE:
             return progress
         if not quiet and (text != printed_text or time.monotonic() - printed_at > REMINDER):
             printed_text = text
@@ -59,10 +61,9 @@ class _Stall:
     """A detector of a move that comes no closer to its end, whatever the cause."""
 
     def __init__(self) -> None:
-        self._fewest_steps = (
-            math.inf
-        )  # steps left; only a new minimum counts, so flapping also ends
-        self._advanced_at = 0.0
+        # Only a new minimum of the remaining steps is an advance, so that flapping also stalls.
+        self._fewest_steps = math.inf
+        self._advanced_at = 0.0  # seconds after the wait began
 
     def check(self, progress: Progress, waited: float) -> Progress:
         """Return the progress after `waited` seconds, or a failure instead."""

@@ -48,12 +48,14 @@ def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any)
         raise ControlUnavailable(
             f"Invalid response on {path}: the process is not flip, or has just exited ({error})."
         ) from error
+    # This is the message of `ControlFactory.run` in server.py.
     if f"Unknown command {command!r}" in str(refusal).partition("\n")[0]:
         refusal += "\nIf you have upgraded flip, the node still runs the old version: restart it."
     raise RequestRefused(refusal)
 
 
 def _exchange(path: Path, line: bytes, timeout: float) -> bytes:
+    """Send one line and return the response, which is incomplete if the node closes early."""
     deadline = time.monotonic() + timeout
     answer = bytearray()
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
@@ -61,6 +63,7 @@ def _exchange(path: Path, line: bytes, timeout: float) -> bytes:
         connection.connect(str(path))
         connection.sendall(line)
         while not answer.endswith(b"\n") and len(answer) < MAX_ANSWER:
+            # The timeout stays above 0, which would make the socket non-blocking instead.
             connection.settimeout(max(deadline - time.monotonic(), 0.001))
             chunk = connection.recv(65536)
             if not chunk:

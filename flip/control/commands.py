@@ -65,10 +65,11 @@ class _NodeCommands:
     def retry(self, request: Mapping[str, Any]) -> None:
         """Retry the failed hooks and programs of the named system, or of all systems."""
         system = request.get("system")
+        # A list, because `any` would skip the queues after the first match.
         retried = [programs.retry(system) for programs in self._program_queues()]
         # A failed program can outlast its system, so the name is validated only if none matched.
         if not any(retried):
-            self._named_systems(request)
+            self._named_systems(request)  # raises for an unknown name
         self._running.parts.reconciler.retry(system)
 
     def drain(self, request: Mapping[str, Any]) -> Deferred[bool]:
@@ -79,6 +80,7 @@ class _NodeCommands:
     def drain_progress(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Report on a drain for which the client has waited `waited` seconds."""
         waited = request.get("waited", 0)
+        # This also refuses booleans, NaN and infinity.
         if type(waited) not in (int, float) or not 0 <= waited <= sys.float_info.max:
             raise BadRequest(f"waited must be a number of seconds, not {waited!r}.")
         return drain_progress(self._running.parts, self._named_systems(request), waited)._asdict()
@@ -139,6 +141,7 @@ class _NodeCommands:
         self._running.parts.membership_log.warn("confirmed-down", text)
 
     def _program_queues(self) -> list[ProgramControl]:
+        """Return the queues of state hooks and notify programs."""
         return [self._running.parts.state_hooks, *self._running.parts.notifiers]
 
     def _with_deadline(self, durable: Deferred[bool]) -> Deferred[bool]:
@@ -148,9 +151,12 @@ class _NodeCommands:
         """
         if durable.called:
             return durable
+        # A second Deferred, because a timeout cancels the one that it is added to.
         answer: Deferred[bool] = Deferred()
         durable.chainDeferred(answer)
-        return answer.addTimeout(DURABLE_WITHIN, self._running.parts.clock, lambda *_: False)
+        return answer.addTimeout(
+            DURABLE_WITHIN, self._running.parts.clock, onTimeoutCancel=lambda *_: False
+        )
 
     def _named_systems(self, request: Mapping[str, Any]) -> list[str] | None:
         """Return the system named in the request as a list, or None for the whole node.

@@ -26,8 +26,9 @@ Answer = dict[str, Any]
 def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) -> Deferred[Answer]:
     """Return one page of events, oldest first.
 
-    The request must contain `after` (an event ID), `since` (Unix time) or `last` (a count). If no
-    event matches `after` or `since`, `wait` gives the seconds to wait for one.
+    The request must contain `after` (an event ID), `since` (Unix time) or `last` (a count); of
+    several, the later in this list wins. If no event matches `after` or `since`, `wait` gives the
+    seconds to wait for one.
 
     :returns: `events`, and `after`, the cursor for the next request.
     """
@@ -52,6 +53,7 @@ def _await_page(log: EventLog, clock: IReactorTime, after: int, wait: float) -> 
     timers = Timers(clock)
 
     def finish(event: Event | None = None) -> None:
+        """Answer at the first event or at the timeout, and cancel the other."""
         subscriber.stop()
         timers.stop()
         answer.callback(_page(log.after(after), after))

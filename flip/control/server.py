@@ -87,7 +87,7 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
         answer.addCallback(_encode).addErrback(_error_response).addCallback(self._send)
 
     def _send(self, line: bytes) -> None:
-        if self in self.factory.connections:
+        if self in self.factory.connections:  # the client may have gone during the command
             self.setTimeout(CLIENT_TIMEOUT)
             self.sendLine(line)
             self.transport.loseConnection()
@@ -176,6 +176,7 @@ class ControlService(Service):
         super().startService()
 
     def _create_link(self, path: Path) -> None:
+        """Let commands discover the socket; a failure only makes them need an option."""
         if self._directory is None:
             return
         try:
@@ -189,16 +190,19 @@ class ControlService(Service):
             _remove_stale(path)
             port: Port = self._reactor.listenUNIX(str(path), self._factory, mode=0o600)
         except (OSError, CannotListenError) as error:
-            reason = getattr(error, "socketError", error)
+            reason = getattr(error, "socketError", error)  # Twisted wraps the OSError
             raise CannotListen(
                 f'{path}: {reason}. Set "control" in the configuration to a path of at most '
                 "100 bytes in a directory that this user can write to."
             ) from error
-        hand_over_socket(path)
+        hand_over_socket(path)  # so that the service can replace it if this process is killed
         return port
 
     def written_by_moving(self, path: Path) -> list[Path]:
-        """Return the directories that `moving` to a path would change."""
+        """Return the directories that `moving` to a path would change.
+
+        The daemon first waits until none of them is frozen, because `moving` would block on it.
+        """
         if path == self._path:
             return []
         directories = [self._path.parent, path.parent]

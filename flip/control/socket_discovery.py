@@ -17,6 +17,7 @@ from flip.config.paths import run_directory
 from flip.process.preflight import is_listening
 
 VARIABLE = "FLIP_RUNTIME_DIR"  # overrides the runtime directory; empty disables discovery
+# The suffixes of the two kinds of entry in the runtime directory.
 SOCKET = ".sock"
 LINK = ".link"
 
@@ -41,7 +42,7 @@ def directories(environ: Mapping[str, str], user: int) -> list[Path]:
         from tempfile import gettempdir  # slow to import
 
         user_directory = Path(gettempdir(), f"flip-{user}")
-    system_directory = run_directory({}, 0)
+    system_directory = run_directory({}, 0)  # that of root, without its environment
     if system_directory is None or system_directory == user_directory:
         return [user_directory]
     return [user_directory, system_directory]
@@ -57,8 +58,9 @@ def create_link(directory: Path, control: Path) -> None:
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for link in directory.glob(f"*{LINK}"):
         with suppress(OSError):  # for example, a different user's link
-            if not link.exists():
+            if not link.exists():  # its target is gone
                 link.unlink()
+    # Create it under a temporary name, so that it replaces an existing link atomically.
     new = directory / f"{os.getpid()}.new"
     new.unlink(missing_ok=True)
     new.symlink_to(control)
@@ -93,7 +95,10 @@ def discover(places: Iterable[Path], user: int) -> DiscoveredSockets:
 
 
 def _trusted(directory: Path, user: int) -> bool:
-    """Return whether the user or root owns a directory, or its parent is not world-writable."""
+    """Return whether the user or root owns a directory, or its parent is not world-writable.
+
+    In a place such as /tmp, anyone could have created it, with a socket that poses as a node.
+    """
     owned = directory.lstat().st_uid in (user, 0)
     return owned or not directory.parent.stat().st_mode & stat.S_IWOTH
 

@@ -109,8 +109,8 @@ class Connections:
 class ApiRequest(Request):
     """An HTTP request that the site answers."""
 
-    channel: Any
-    _received = 0
+    channel: Any  # the `Connection`, whose `factory` is the site
+    _received = 0  # bytes of the body
 
     def handleContentChunk(self, data: bytes) -> None:
         """Discard the request body, and abort the connection if the body is too long."""
@@ -153,7 +153,7 @@ class ResponseProducer:
         self._request = request
         self._unsent = memoryview(body)
         self._paused = False
-        request.registerProducer(self, True)
+        request.registerProducer(self, streaming=True)
 
     def resumeProducing(self) -> None:
         """Write until the body is complete or the transport's buffer is full."""
@@ -178,6 +178,7 @@ class ResponseProducer:
 class Connection(HTTPChannel):
     """The server side of one HTTP connection."""
 
+    # Settings of Twisted's base classes; `MAX_LENGTH` limits a single line.
     requestFactory = ApiRequest
     totalHeadersSize = LONGEST_HEAD
     MAX_LENGTH = LONGEST_HEAD

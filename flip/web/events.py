@@ -45,6 +45,7 @@ def events(
         raise BadRequest(f"Unknown parameter {name!r}. Valid parameters: {', '.join(FIELDS)}.")
     selection = {name: _number(name, value) for name, value in parameters.items()}
     last_event_id = request.getHeader(b"Last-Event-ID")
+    # A client that resumes a stream repeats its first URL, so the header takes precedence.
     start = (
         selection if last_event_id is None else {"after": _number("Last-Event-ID", last_event_id)}
     )
@@ -54,7 +55,10 @@ def events(
 
 
 def _position(log: EventLog, selection: Mapping[str, float]) -> int | None:
-    """Return the event ID that a stream starts after, with the precedence of `read_events`."""
+    """Return the event ID that a stream starts after, with the precedence of `read_events`.
+
+    None means that it has only new events.
+    """
     if "last" in selection:
         recent = log.last(int(selection["last"]))
         return recent[0].id - 1 if recent else None
@@ -69,7 +73,7 @@ def _number(name: str, text: bytes) -> float:
     with suppress(ValueError):  # int() also rejects numbers with thousands of digits
         if text.isdigit():
             value = int(text)
-        elif name == "since" and not text.strip(FRACTION):
+        elif name == "since" and not text.strip(FRACTION):  # float() alone would accept "nan"
             value = float(text)
     if not 0 <= value <= LARGEST:
         kind = "number" if name == "since" else "whole number"
@@ -99,7 +103,7 @@ class EventStream:
         request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would otherwise buffer the events
         request.notifyFinish().addBoth(lambda _: self.stopProducing())
         self._subscriber = self._events.follow(self._send_event, self._after)
-        request.registerProducer(self, True)
+        request.registerProducer(self, streaming=True)
         self._write(f"retry: {RETRY}\n\n")
 
     def _send_event(self, event: Event) -> None:
@@ -107,7 +111,7 @@ class EventStream:
         self._write(f"id: {event.id}\ndata: {json.dumps(plain(event), allow_nan=False)}\n\n")
 
     def _write(self, text: str) -> None:
-        self._timers.start(HEARTBEAT, self._heartbeat)
+        self._timers.start(HEARTBEAT, self._heartbeat)  # replaces the pending one
         self._request.write(text.encode())
 
     def _heartbeat(self) -> None:

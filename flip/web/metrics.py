@@ -33,11 +33,14 @@ from flip.web.response import Response
 # prometheus_client has no constant with this value in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
 DROPPED = "dropped_"  # prefix of the counters of rejected packets
-LOST = ("unsent", "unreceived", "passed_over", "unheard")  # packets lost for other reasons
+# The counters of the other lost packets: socket errors in sending and in receiving, packets that
+# were read too late, and those that a stopping node ignores.
+LOST = ("unsent", "unreceived", "passed_over", "unheard")
 
 # Every counter is exported from zero: increase() misses the first sample of a new series.
 DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subclasses__()))
-HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))
+HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))  # (hook, whether it succeeded)
+# The values of `reason` in events; one that is missing here is exported from its first move on.
 MOVE_REASONS = (
     "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
     "failing", "fit", "isolated", "link", "not-ready", "penalty", "restarted", "restarting",
@@ -49,8 +52,8 @@ class MoveCounter:
     """Counters of moves and of time without an owner, derived from the node's events."""
 
     def __init__(self) -> None:
-        self._moves: Counter[tuple[str, str]] = Counter()
-        self._unserved: defaultdict[str, float] = defaultdict(float)
+        self._moves: Counter[tuple[str, str]] = Counter()  # by system and reason
+        self._unserved: defaultdict[str, float] = defaultdict(float)  # seconds, by system
 
     def count(self, event: Event) -> None:
         """Count an event if it reports an acquisition."""
@@ -96,7 +99,7 @@ class Metrics:
         self._subscriber: EventSubscriber | None = None
         self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
-        ProcessCollector(registry=self._registry)
+        ProcessCollector(registry=self._registry)  # registers itself; adds CPU time and memory
 
     def page(self) -> Response:
         """Return all metrics in the Prometheus text format."""
@@ -129,6 +132,7 @@ class Metrics:
         yield _check_metric(status)
         yield from self._moves.families(node.config.systems)
         yield from _traffic_metrics(status["traffic"])
+        # A histogram without labels has the single key ().
         yield _histogram(
             "flip_probe_round_trip_seconds",
             "Round-trip time of direct probes.",
@@ -168,6 +172,7 @@ def _node_metrics(status: NodeStatus) -> Iterator[Any]:
     )
     for name, help_text, value in gauges:
         yield GaugeMetricFamily(name, help_text, value=float(value))
+    # "troubles" has all problems that this node sees, and "alarms" only those that it has raised.
     counts = Counter[str](problem["severity"] for problem in status["troubles"])
     problems = GaugeMetricFamily(
         "flip_troubles", "Current problems by severity.", labels=["severity"]
@@ -199,8 +204,8 @@ def _member_metrics(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
 
 
 def _system_metrics(status: NodeStatus) -> Iterator[Any]:
-    local = status["systems"].items()
-    cluster = status["data"].items()
+    local = status["systems"].items()  # this node's state in its own systems
+    cluster = status["data"].items()  # the cluster-wide state of all systems
     for name, help_text, values in (
         (
             "flip_wanted",
@@ -257,7 +262,7 @@ def _check_metric(status: NodeStatus) -> Any:
     )
     for name, system in status["systems"].items():
         for check in system["checks"]:
-            if check["fit"] is not None:
+            if check["fit"] is not None:  # None before the first result
                 family.add_metric([name, check["name"]], check["fit"])
     return family
 
@@ -293,6 +298,7 @@ def _histogram(
     family = HistogramMetricFamily(name, help_text, labels=labels)
     limits = [*map(str, BOUNDS), "+Inf"]
     for values, durations in histograms.items():
+        # A Prometheus bucket also counts the values of all lower ones.
         buckets = list(zip(limits, accumulate(durations.counts), strict=True))
         family.add_metric(values, buckets, durations.total)
     return family

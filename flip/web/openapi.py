@@ -31,6 +31,7 @@ class ReadyAnswer(TypedDict):
     ready: bool
 
 
+# The call syntax is needed because "from" is a keyword.
 EventFields = TypedDict(
     "EventFields",
     {
@@ -72,6 +73,7 @@ ANSWERS = (
     RefusalAnswer,
 )
 REFERENCE = "#/components/schemas/{name}"
+# The query parameters of /v1/events: name, JSON type and description.
 RANGES = (
     ("after", "integer", "Return the events that follow the event with this ID."),
     ("since", "number", "Return the events from this Unix time on."),
@@ -97,12 +99,12 @@ def document() -> dict[str, Any]:
             "/v1/health": _path(
                 "Check the health of the cluster and list its problems.",
                 _json("HealthAnswer"),
-                otherwise=("There is at least one problem.", "HealthAnswer"),
+                unavailable=("There is at least one problem.", "HealthAnswer"),
             ),
             "/v1/ready": _path(
                 "Check whether this node is ready.",
                 _json("ReadyAnswer"),
-                otherwise=(
+                unavailable=(
                     "The node has no quorum or has not finished the initial sync.",
                     "ReadyAnswer",
                 ),
@@ -138,7 +140,7 @@ def _where() -> dict[str, Any]:
         "description": description,
         "schema": {"type": "string"},
     }
-    return _taking(path, what)
+    return _with_parameters(path, what)
 
 
 def _events() -> dict[str, Any]:
@@ -159,10 +161,10 @@ def _events() -> dict[str, Any]:
         "description": "Resume a stream after the event with this ID.",
         "schema": {"type": "integer", "minimum": 0, "maximum": LARGEST},
     }
-    return _taking(path, *parameters, last)
+    return _with_parameters(path, *parameters, last)
 
 
-def _taking(path: dict[str, Any], *parameters: dict[str, Any]) -> dict[str, Any]:
+def _with_parameters(path: dict[str, Any], *parameters: dict[str, Any]) -> dict[str, Any]:
     """Add parameters, and the 400 response for invalid values, to a path item."""
     path["get"]["parameters"] = list(parameters)
     path["get"]["responses"]["400"] = _response("Invalid parameters.", _json("RefusalAnswer"))
@@ -170,18 +172,18 @@ def _taking(path: dict[str, Any], *parameters: dict[str, Any]) -> dict[str, Any]
 
 
 def _path(
-    summary: str, content: dict[str, Any], *, otherwise: tuple[str, str] | None = None
+    summary: str, content: dict[str, Any], *, unavailable: tuple[str, str] | None = None
 ) -> dict[str, Any]:
     """Return the path item of a GET endpoint.
 
-    :param otherwise: the description and the schema name of its 503 response, if it has one.
+    :param unavailable: the description and the schema name of its 503 response, if it has one.
     """
     responses = {
         "200": _response("Success.", content),
         "default": _response("The request failed.", _json("RefusalAnswer")),
     }
-    if otherwise is not None:
-        description, schema = otherwise
+    if unavailable is not None:
+        description, schema = unavailable
         responses["503"] = _response(description, _json(schema))
     return {"get": {"summary": summary, "responses": responses}}
 

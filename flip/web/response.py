@@ -89,10 +89,11 @@ class AnswerQueue:
             self._waiting.remove(entry)
 
     def _process_next(self) -> None:
+        """Compute the oldest response, unless the queue is pausing after the previous one."""
         if self._timers.pending(self._process_next) or not self._waiting:
             return
         answer, make = self._waiting.popleft()
         began = self._clock.seconds()
         result = maybeDeferred(make)
         self._timers.start(SHARE * (self._clock.seconds() - began), self._process_next)
-        result.chainDeferred(answer)
+        result.chainDeferred(answer)  # only now, so that sending does not lengthen the pause

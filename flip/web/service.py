@@ -1,6 +1,10 @@
 """The HTTP listener, which can be opened, moved and closed while the node runs.
 
 The site and `twisted.web` are imported only if the configuration enables HTTP.
+
+The layers, from the socket inwards, are the *listener* (`RateLimitedFactory`), the TLS factory if
+TLS is configured, and the *site* (`flip.web.site.Site`), which answers the requests. The last two
+are typed `Any` because of that late import. A site counts metrics from `begin` until `close`.
 """
 
 from __future__ import annotations
@@ -47,10 +51,11 @@ class WebService(Service):
         :param reactor: an `IReactorTCP` and `IReactorTime`.
         """
         self._reactor = reactor
-        self._http = http
+        self._http = http  # the settings in effect; None if HTTP is disabled
         self._node = running
-        self._listener: RateLimitedFactory | None = None
+        self._listener: RateLimitedFactory | None = None  # also None while listening fails
         self._timers = Timers(reactor)
+        # Turns any unexpected exception into `CannotListen`, so that it cannot stop the node.
         self._errors = UnexpectedErrors("loading the HTTP server", CannotListen)
 
     def startService(self) -> None:
@@ -77,18 +82,25 @@ class WebService(Service):
         if http is not None and http.tls is not None and self._listener is not None:
             tls_problem = self._listener.wrapped.credentials.problem()
         alarms = self._node.parts.alarms
-        alarms.set(AlarmCode.HTTP_UNAVAILABLE, listen_problem)
+        alarms.set(AlarmCode.HTTP_UNAVAILABLE, listen_problem)  # None clears an alarm
         alarms.set(AlarmCode.TLS_UNUSABLE, tls_problem)
-        # Try to listen again, or check the TLS files again.
-        if http is not None and (self._listener is None or http.tls is not None):
+        must_retry = http is not None and self._listener is None
+        must_watch_tls_files = http is not None and http.tls is not None
+        if must_retry or must_watch_tls_files:
             self._timers.start(RETRY, self._maintain)
 
     def _listen(self, http: Http) -> RateLimitedFactory:
-        listener = RateLimitedFactory(self._reactor, *self._site(http))
+        """Open a listener with a new site, whose `begin` the caller must call.
+
+        :raises CannotListen: the address cannot be used, or the server cannot be loaded.
+        :raises TlsFileUnusable: a TLS file cannot be read, or its content is invalid.
+        """
+        site, factory = self._site(http)
+        listener = RateLimitedFactory(self._reactor, site, factory)
         try:
             listener.port = self._reactor.listenTCP(http.port, listener, interface=http.host)
         except (OSError, CannotListenError) as error:
-            reason = getattr(error, "socketError", error)
+            reason = getattr(error, "socketError", error)  # Twisted wraps the OSError
             raise CannotListen(
                 f'{http.host}, port {http.port}: {reason}. Set "listen" of "http" in the'
                 " configuration to an address of this host and a free port."
@@ -122,7 +134,7 @@ class WebService(Service):
 
         :raises CannotListen: the new settings cannot be used; nothing has changed.
         """
-        self._timers.clear()
+        self._timers.clear()  # `_maintain` must not run during the change; `finally` resumes it
         try:
             if http == self._http:
                 yield
@@ -143,13 +155,14 @@ class WebService(Service):
         listener = self._listener
         if http and before and listener and http.place == before.place:
             # The address is the same, so keep the socket and replace only the site.
-            successor = self._site(http)
+            site, factory = self._site(http)
             yield
             listener.site.close()
-            listener.site, listener.wrapped = successor
+            listener.site = site
+            listener.wrapped = factory
             return
         with ExitStack() as rollback:
-            # A wildcard address conflicts with every other address on the same port.
+            # Free the port first: a wildcard address conflicts with every other address on it.
             if http and before and listener and http.port == before.port:
                 listener.suspend()
                 rollback.callback(self._resume, listener)
@@ -157,7 +170,7 @@ class WebService(Service):
             if opened is not None:
                 rollback.callback(opened.close)
             yield
-            rollback.pop_all()
+            rollback.pop_all()  # the reload has succeeded, so nothing is undone
         self._close()
         self._listener = opened
 
@@ -194,7 +207,7 @@ class RateLimitedFactory(ServerFactory):
     def __init__(self, clock: IReactorTime, site: Any, wrapped: Any) -> None:
         self.site = site
         self.wrapped = wrapped
-        self._recent_connections: Counter[str] = Counter()
+        self._recent_connections: Counter[str] = Counter()  # by client, in the current `WINDOW`
         self._timers = Timers(clock)
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
@@ -218,7 +231,7 @@ class RateLimitedFactory(ServerFactory):
         self._timers.clear()
         self.port.stopReading()
         with suppress(OSError):  # already suspended; or BSD, where the addresses do not conflict
-            self.port.socket.shutdown(SHUT_RD)
+            self.port.socket.shutdown(SHUT_RD)  # on Linux, this ends the listening
 
     def resume(self) -> None:
         """Undo `suspend`.

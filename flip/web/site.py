@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 METHODS = (b"GET", b"HEAD")
 PROBES = (b"/v1/ready", b"/v1/health")  # also answer OPTIONS, the default of HAProxy's checks
 SCRIPT = b"text/javascript; charset=utf-8"
+# The dashboard: the URL path, file name and content type of each file.
 FILES = (
     (b"/", "index.html", b"text/html; charset=utf-8"),
     (b"/page.css", "page.css", b"text/css; charset=utf-8"),
@@ -43,7 +44,7 @@ FILES = (
     (b"/page.picture.js", "page.picture.js", SCRIPT),
 )
 
-Page = Callable[[Request], Answered]
+Page = Callable[[Request], Answered]  # the handler of one path
 
 
 def _ignoring_request(make: Callable[[], Response]) -> Page:
@@ -158,9 +159,10 @@ class Site:
         if name in {"localhost", self._node.parts.config.id.lower(), *self._http.names}:
             return True
         try:
-            return bool(ip_address(name.strip("[]")))
+            ip_address(name.strip("[]"))
         except ValueError:
             return False
+        return True
 
     def _metrics_page(self) -> Response:
         """Return the Prometheus metrics, or 501 if prometheus_client is missing."""
@@ -178,7 +180,8 @@ class Site:
     def _where(self, request: Request) -> Deferred[Response]:
         """Return the current and the next owner of a data point."""
         try:
-            [_] = request.args  # raises ValueError unless there is exactly one
+            # Each unpacking raises ValueError unless there is exactly one name, or one value.
+            [_] = request.args
             [value] = request.args[b"what"]
             what = value.decode()
         except (ValueError, KeyError):

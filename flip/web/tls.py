@@ -32,7 +32,7 @@ class TlsFactory(TLSMemoryBIOFactory):
     """A factory that wraps the connections of a site in TLS."""
 
     def __init__(self, site: Any, credentials: Credentials) -> None:
-        super().__init__(credentials, False, site, site.clock)
+        super().__init__(credentials, isClient=False, wrappedFactory=site, clock=site.clock)
         self.credentials = credentials
 
 
@@ -55,7 +55,7 @@ class Credentials:
         self._tls = tls
         self._seen_versions = self._versions()
         self._context, self._certificate = _load(tls)
-        self._error: str | None = None
+        self._error: str | None = None  # why the files that were last seen are not in use
 
     def getContext(self) -> SSL.Context:
         """Return the context for a new connection."""
@@ -65,6 +65,7 @@ class Credentials:
 
     def problem(self) -> str | None:
         """Check the files; describe a failed renewal or a certificate that is not valid now."""
+        # After an error, retry even if no file has changed: the cause may lie elsewhere.
         if self._error is not None or self._versions() != self._seen_versions:
             self._reload()
         if self._error is not None:
@@ -93,6 +94,7 @@ class Credentials:
 
 
 def _load(tls: Tls) -> tuple[SSL.Context, Certificate]:
+    """Return a context with the files loaded, and the node's own certificate."""
     context: SSL.Context = CertificateOptions(acceptableProtocols=PROTOCOLS).getContext()
     with _reading("certificate", tls.certificate, "certificate") as pem:
         context.use_certificate_chain_file(str(tls.certificate))
@@ -106,7 +108,7 @@ def _load(tls: Tls) -> tuple[SSL.Context, Certificate]:
             )
         context.use_privatekey_file(str(tls.private_key))
         context.check_privatekey()  # loading detects a mismatch only within one key type
-    if tls.clients is not None:
+    if tls.clients is not None:  # each client must present a certificate from this CA
         with _reading("clients", tls.clients, "CA certificate"):
             context.load_verify_locations(str(tls.clients))
         context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT)

@@ -26,6 +26,7 @@ from flip.escaping import escape_line
 REFUSED = 1
 UNKNOWN = 3
 OVERTAKEN = 4  # a concurrent change was committed first
+
 SUMMED_UP = 4  # changes listed per revision in the history
 REQUEST_TIMEOUT = 120.0  # seconds; the node keeps retrying peers that do not respond
 OUTCOMES = {
@@ -105,10 +106,12 @@ def _add_file(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Run ``flip apply``, or ``flip diff``, which is the same as a dry run."""
     path = args.file or args.config
     if path is None:
         example = f"flip {args.command} changed.json"
         return invalid(args.command, f"specify a configuration file: {example}")
+    # Loading has put the key into "key", so the path of its file is not sent.
     file = {name: value for name, value in load_json(path).items() if name != "key_file"}
     if args.config is None and args.socket is None and ("id" in file or "control" in file):
         args.config = path  # the file identifies the node to contact
@@ -142,7 +145,7 @@ def propose(
         if not (args.yes or args.json or _confirmed(args.command)):
             print("Nothing was changed.", file=sys.stderr)
             return REFUSED
-        try:
+        try:  # with the token of the preview, so that only what was shown can be committed
             answer = client.request(path, "apply", seen=answer.get("seen"), **request)
         except ControlUnavailable as error:
             print(f"flip {args.command}: {error}", file=sys.stderr)
@@ -188,8 +191,11 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
         print(OUTCOMES[answer["outcome"]].format(**fields))
         _explain_missing_votes(answer)
     statuses = {
-        "unchanged": REFUSED, "unknown": UNKNOWN, "unheard": UNKNOWN, "overtaken": OVERTAKEN
-    }  # fmt: skip
+        "unchanged": REFUSED,
+        "unknown": UNKNOWN,
+        "unheard": UNKNOWN,
+        "overtaken": OVERTAKEN,
+    }
     return statuses.get(answer["outcome"], 0)
 
 
@@ -211,6 +217,7 @@ def _explain_missing_votes(answer: dict[str, Any]) -> None:
 
 
 def show(args: argparse.Namespace) -> int:
+    """Run ``flip config``."""
     if args.history:
         return _print_history(
             client.request(control_socket(args), "revisions", timeout=REQUEST_TIMEOUT)

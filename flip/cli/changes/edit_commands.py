@@ -138,8 +138,10 @@ def _run_with_retries(args: argparse.Namespace, amend: Amend | None) -> int:
 
 
 def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> int:
+    """Fetch, edit and propose the configuration once; `last` is as in `propose`."""
     answer = client.request(control_socket(args), "config")
     file: File = copy.deepcopy(answer["file"])
+    # "former" is the configuration of the previous revision, if the node has it.
     problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
     if problem:
         return invalid(args.command, problem)
@@ -164,7 +166,10 @@ def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | 
 
 
 def _system_data(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None]:
-    """Return the ``data`` list of the selected system, and an error message if there is none."""
+    """Return the ``data`` list of the selected system, to be edited in place, and None.
+
+    If there is no such system, return an unrelated empty list and an error message.
+    """
     systems = file.get("cluster", {}).get("system", {})
     if args.system not in systems:
         is_node = args.system in file["servers"]
@@ -179,7 +184,7 @@ def _system_data(args: argparse.Namespace, file: File) -> tuple[list[Any], str |
 def _add_data(args: argparse.Namespace, file: File) -> str | None:
     data, problem = _system_data(args, file)
     present = set(map(id_of, data))
-    data += [datum for datum in dict.fromkeys(args.data) if datum not in present]
+    data.extend(datum for datum in dict.fromkeys(args.data) if datum not in present)
     return problem
 
 
@@ -201,7 +206,7 @@ def with_server(args: argparse.Namespace, file: File) -> str | None:
     former_count = len(file["servers"])
     configured = file["servers"].setdefault(args.server, wanted)
     _adjust_quorum(file, former_count)
-    if _described(configured) == _described(wanted):
+    if _described(configured) == _described(wanted):  # just added, or added before
         return None
     return (
         f"server {shown(args.server)} already exists as {_described(configured)}, not"
@@ -231,7 +236,7 @@ def _remove_server(args: argparse.Namespace, file: File) -> str | None:
     count = len(file["servers"])
     if file["servers"].pop(args.server, None) is None:
         _note_missing(args, "server", args.server, file["servers"])
-    kept = restricted(file, file["servers"])
+    kept = restricted(file, file["servers"])  # without the settings' references to that server
     file.clear()
     file.update(kept)
     _adjust_quorum(file, count)

@@ -14,7 +14,14 @@ from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
 from flip.cli.changes import saved_key
-from flip.cli.changes.apply import OVERTAKEN, REQUEST_TIMEOUT, add_answers, propose, report_outcome
+from flip.cli.changes.apply import (
+    OVERTAKEN,
+    REFUSED,
+    REQUEST_TIMEOUT,
+    add_answers,
+    propose,
+    report_outcome,
+)
 from flip.cli.changes.edit_commands import TRIES
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
@@ -89,6 +96,7 @@ def _save(args: argparse.Namespace) -> int:
         if args.socket is not None:
             return invalid("key", "--stdin contacts no node; specify its file with -c")
         try:
+            # One byte more than the limit, so that `parse` can refuse what is too long.
             content = sys.stdin.buffer.read(key_file.MAX_SIZE + 1) if sys.stdin else b""
             keys = key_file.parse(content)
         except (UndecodableFile, ValueError):
@@ -142,6 +150,7 @@ def _rotate(args: argparse.Namespace) -> int:
         latest = client.request(control_socket(args), "config")
         if latest["file"]["key"] != answer["file"]["key"]:
             # A second rotation would displace the key that the hosts' files still have.
+            # Report a conflict instead, with the fields that the node's answer would have.
             no_changes: dict[str, Any] = {
                 "changes": [],
                 "moves": [],
@@ -161,14 +170,14 @@ def _drop(args: argparse.Namespace) -> int:
     """Revoke the previous key; refuse while an offline node may need it, unless forced."""
     path = control_socket(args)
     answer = client.request(path, "drop-key", dry=True, force=args.force, timeout=REQUEST_TIMEOUT)
-    away = ", ".join(answer["away"])
+    away = ", ".join(answer["away"])  # the nodes that may lack the latest revision
     if away and not args.force:
         print(
             f"flip key: {away} may have only the previous key and would be locked out. Wait until"
             " all nodes are online, or use --force and later run 'flip invite' for each of them",
             file=sys.stderr,
         )
-        return 1
+        return REFUSED
     if not args.dry_run and answer["outcome"] == "not asked":
         answer = client.request(path, "drop-key", force=args.force, timeout=REQUEST_TIMEOUT)
     if answer["outcome"] == "in force" and not args.json:

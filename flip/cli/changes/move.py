@@ -52,13 +52,17 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     path = control_socket(args)
     request = {"name": args.name, "target": args.target, "system": args.system}
-    client.request(path, "where", what=args.target)  # fails plainly if the node is not running
+    # A harmless request first: a node that is not running is then a plain error, and not a move
+    # whose outcome is unknown.
+    client.request(path, "where", what=args.target)
     try:
         answer = client.request(path, "move", timeout=REQUEST_TIMEOUT, dry=args.dry_run, **request)
     except ControlUnavailable as error:
         print(f"flip move: {error}", file=sys.stderr)
         return report_outcome(args, {"outcome": "unheard"})
-    if answer["outcome"] not in ("decided", "in force", "not asked"):
+    # The outcomes of a move that is committed, was committed before, or is a dry run.
+    is_accepted = answer["outcome"] in ("decided", "in force", "not asked")
+    if not is_accepted:
         return report_outcome(args, answer)
     if not args.json:
         _describe(args, answer)
@@ -90,6 +94,8 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
             " it does not fail back until you remove that"
         )
     if answer["outcome"] == "decided":
+        # A revert changes only the configuration. It does not undo the appointment of a primary
+        # in a system with a role check, nor the end of a wait for failback.
         is_revertible = not answer["role"] and not failback
         undo = "; 'flip revert' undoes it" if is_revertible else ""
         lines.append(f"Committed revision {answer['revision']}{undo}.")

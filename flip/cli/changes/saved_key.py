@@ -63,7 +63,8 @@ def _key_file(file: Path, setting: Any, loaded: str | None) -> Path:
     if setting.split("/")[0] != "~":
         return key_file.location(setting, file.parent)
     # The home directory is that of the node's user, who may not be the one that runs this.
-    if loaded is None or not loaded.endswith(setting[1:]):
+    # The path that the running node has loaded can be used if it matches the rest of the setting.
+    if loaded is None or not loaded.endswith(setting.removeprefix("~")):
         raise ValueError('"key_file" depends on the user; replace the ~ with the directory')
     return Path(loaded)
 

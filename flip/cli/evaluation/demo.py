@@ -9,7 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Any, TextIO
 
 from flip.cli.help_text import add_command
-from flip.cli.page import Cell, Page, unescaped
+from flip.cli.page import CLEAR_LINE, Cell, Page, unescaped
 
 if TYPE_CHECKING:
     from flip.demo.scenario import Observation, Row
@@ -59,8 +59,8 @@ class Screen:
     def __init__(self, file: TextIO) -> None:
         self._file = unescaped(file)
         self._page = Page(file)
-        self._live = file.isatty() and os.environ.get("TERM", "dumb") != "dumb"
-        self._is_waiting = False
+        self._can_redraw = file.isatty() and os.environ.get("TERM", "dumb") != "dumb"
+        self._is_waiting = False  # whether the cursor is still on the line of `waiting`
         self._steps = 0
 
     def opening(self, root: str) -> None:
@@ -84,16 +84,17 @@ class Screen:
         self._paragraph(text)
 
     def waiting(self, text: str, seconds: float) -> None:
-        if self._live:
+        if self._can_redraw:
             self._is_waiting = True
             line = f"   {text} ... {seconds:.1f} s"[: self._page.width - 1]
-            print(f"\r{line}\x1b[K", end="", file=self._file, flush=True)
+            print(f"\r{line}{CLEAR_LINE}", end="", file=self._file, flush=True)
 
     def moments(self, moments: list[DemoEvent]) -> None:
         for moment in moments:
             self._paragraph(moment.text, Cell(f"   {moment.after:6.2f} s  {moment.node:<6}", "dim"))
 
     def row(self, row: Row, seen: Observation) -> None:
+        """Print what each node was seen to hold; `row.holds` supplies only the node IDs."""
         self._clear()
         self._page.table(
             [
@@ -134,10 +135,11 @@ class Screen:
         """Erase the progress line that `waiting` has left on the terminal."""
         if self._is_waiting:
             self._is_waiting = False
-            print("\r\x1b[K", end="", file=self._file)
+            print(f"\r{CLEAR_LINE}", end="", file=self._file)
 
 
 def _cell(seen: Observation, id: str) -> Cell:
+    """Return the table cell with what a node holds, or "x" if it is down."""
     from flip.demo.scenario import ARBITERS
 
     held = seen.held(id)

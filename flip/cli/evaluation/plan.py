@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from flip.config import Config, System
 
 MOST_LINES = 20  # lines per list of moves or preferences
+_LONGEST_NAMES = 20  # characters of node IDs in a label; beyond that, they are only counted
 ANSWER_TIMEOUT = 15.0  # seconds; the node waits up to 10 s for a silent peer
 ASSUMPTION = "every other node is healthy, undrained and not waiting for failback"
 
@@ -42,7 +43,7 @@ class PlanScenario(NamedTuple):
     @property
     def label(self) -> str:
         names = ", ".join(sorted(self.down))
-        if len(names) > 20:
+        if len(names) > _LONGEST_NAMES:
             return f"{quantity(len(self.down), 'node')} down"
         return f"{names} down" if names else "all active"
 
@@ -97,10 +98,12 @@ def run(args: argparse.Namespace) -> int:
     if unknown:
         return BAD_CONFIGURATION
     scenarios, basis = _scenarios(args, cluster, [frozenset(), down, down | then_down])
+    # No failure, the failures of --down, and those of both options.
     active, before, after = scenarios
     if args.json:
         answer = _json(config, before, after) if then_down else _described(config, before.plan)
         print(json.dumps(answer, indent=2))
+        # The remarks go to stderr, so that stdout is only JSON.
         for note in basis.notes.get(after.down, ()):
             print(f"Note: {note}", file=sys.stderr)
         print(f"State: {basis.statement}", file=sys.stderr)
@@ -181,7 +184,8 @@ def _assumed(
 def _quorum_notes(config: Config, down: frozenset[str]) -> list[str]:
     servers = len(config.servers)
     active = servers - len(down)
-    needed = nodes_needed(servers, config.quorum, witnessed=True if config.witness else None)
+    witnessed = True if config.witness else None  # a witness is assumed to answer; None: no witness
+    needed = nodes_needed(servers, config.quorum, witnessed=witnessed)
     if active >= needed:
         return []
     return [
@@ -205,12 +209,14 @@ def _predicted(
         scenarios.append(PlanScenario(down, plan))
         notes[down] = _outcome_notes(outcome)
     statement = f"that of the running cluster, as {answer['id']} sees it now."
-    if differing := answer["differing"]:
+    if differing := answer["differing"]:  # the nodes with a different configuration
         statement += f" Assumes that {few(differing)} will run this configuration too."
-    return scenarios, PlanBasis(statement, True, frozenset(answer["absent"]), notes)
+    absent = frozenset(answer["absent"])
+    return scenarios, PlanBasis(statement, live=True, absent=absent, notes=notes)
 
 
 def _outcome_notes(outcome: Mapping[str, Any]) -> list[str]:
+    """Return remarks on the data points that a prediction leaves unserved or uncertain."""
     notes = []
     for name, reasons in outcome["unserved"].items():
         by_reason: dict[str, list[str]] = {}
@@ -257,7 +263,7 @@ def _described(config: Config, plan: Plan) -> dict[str, Any]:
 
 
 def _point(system: System, datum: str) -> str | dict[str, Any]:
-    point = system.special.get(datum)
+    point = system.special.get(datum)  # None unless it is written as a list or an object
     if point is None:
         return datum
     return {"id": point.id, "members": point.members, "prefer": point.prefer}

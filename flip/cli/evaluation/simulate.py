@@ -104,16 +104,17 @@ def add(subparsers: Any) -> None:
     )
     option("--json", action="store_true", help="print the full result as JSON")
     faults = parser.add_argument_group("faults")
-    for kind, cls in KINDS.items():
-        if not cls.offered:
+    for kind, fault_class in KINDS.items():
+        if not fault_class.offered:  # some kinds have no option, and occur only in schedules
             continue
         faults.add_argument(
             f"--{kind}",
             dest="faults",
             action="append",
             type=f"{kind} {{}}".format,  # all kinds share one list, of "KIND ARGUMENT"
-            metavar=cls.form,
-            help=f"{cls.meaning} Example: {cls.example}".replace("%", "%%"),
+            metavar=fault_class.form,
+            # argparse treats "%" in a help text as a format character.
+            help=f"{fault_class.meaning} Example: {fault_class.example}".replace("%", "%%"),
         )
     parser.set_defaults(run=run)
 
@@ -177,6 +178,7 @@ def _run_often(args: argparse.Namespace, simulation: SimulationInput) -> int:
     else:
         show_spreads(Page(), spread, answers)
     if args.picture is not None and not interrupted:
+        # A violation is worse than any outage. Only results were kept, so repeat that seed.
         worst = max(answers, key=lambda result: (result.violation is not None, result.longest_gap))
         _draw(args.picture, simulation.play(replace(simulation.schedule, seed=worst.seed)))
     return INTERRUPTED if interrupted else _status(answers)

@@ -36,6 +36,7 @@ MOST_WORK = 1e9  # servers x (seconds + data points) x runs: at least two weeks 
 MOST_NODES = 5000
 NO_INTERFACE = "none"
 PICTURES = (".svg", ".html")
+# The options that a schedule file replaces: the attribute of each, and its name in messages.
 NOT_WITH_SCHEDULE = {
     "config": "-c",
     "faults": "faults",
@@ -75,16 +76,17 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
     if args.config is None:
         raise UnusableOption("specify a configuration (-c FILE) or a schedule (--schedule FILE)")
     # The file's node ID and this host's capabilities do not matter in a simulation.
+    # With --nodes, the committed placement would not fit the servers.
     loaded, description, source = load_placed(args, file_only=args.nodes is not None)
     if args.nodes is not None:
         description = _grown(description, args.nodes)
-    description = simulated(description)
+    description = simulated(description)  # gives each server its own machine
     faults = _faults(args.faults or ())
     files = _files(faults, loaded, description["servers"], args.nodes)
     duration = _duration(args.duration, faults)
     config = configured(description)
     applied_configs = {name: configured(file) for name, file in files.items()}
-    check(faults, config, duration, applied_configs)
+    check(faults, config, duration, applied_configs)  # raises `BadFault`
     seed = SEED if args.seed is None else args.seed
     default_owners = {name: system.homes for name, system in loaded.systems.items() if system.homes}
     schedule = Schedule(
@@ -178,6 +180,9 @@ def _files(
 ) -> dict[str, Mapping[str, Any]]:
     """Load the files of the ``--apply`` faults in time order, and return them by name.
 
+    :param before: the configuration at the start of the run.
+    :param servers: its servers, whose simulated addresses the files must keep.
+    :param nodes: the value of ``--nodes``.
     :raises ConfigError: a file is invalid, or is not a permitted change from the previous one.
     """
     applied = [fault for fault in faults if isinstance(fault, Apply)]
@@ -189,7 +194,8 @@ def _files(
         if not Path(fault.file).exists():
             raise UnusableOption(f"--{fault}: there is no file {shown(fault.file)}")
         after, description = load_cluster(fault.file, environ={})
-        follow(replace(before, keys=after.keys), after)  # a revision rotates the key safely
+        # Refuse a change that needs a restart. A new key needs none: a revision rotates it safely.
+        follow(replace(before, keys=after.keys), after)
         before = after
         files[fault.file] = simulated(description, seen_servers)
         seen_servers = files[fault.file]["servers"] | seen_servers
@@ -199,7 +205,9 @@ def _files(
 def _duration(option: float | None, faults: Sequence[Fault]) -> float:
     if option is not None:
         return option
-    return min(max([SHORTEST, *(fault.span.last + CALM for fault in faults)]), notation.LONGEST)
+    calm_ends = [fault.span.last + CALM for fault in faults]
+    needed = max([SHORTEST, *calm_ends])
+    return min(needed, notation.LONGEST)
 
 
 def _check_work(schedule: Schedule, config: Config, runs: int) -> None:
@@ -216,6 +224,7 @@ def _check_work(schedule: Schedule, config: Config, runs: int) -> None:
 
 
 def _hook_time(text: str | None) -> Distribution | None:
+    """Return the hook durations of ``--hook-time``, in seconds; None selects the default."""
     if text is None:
         return None
     try:

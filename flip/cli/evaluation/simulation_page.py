@@ -29,10 +29,11 @@ STYLES = {Tone.FAULT: "bold yellow", Tone.BAD: "red", Tone.GOOD: "green", Tone.P
 MOST_POINTS = 12  # data points per table; the worst are shown
 MOST_NODES = 10  # nodes in the traffic table
 MOST_FAILURES = 20
+_MOST_SEEDS = 10  # seeds listed per kind of bad ending
 MOST_LINES = 200  # timeline lines
-OF_LINKS = "link ", "unplug "  # faults that can also interrupt gossip
+OF_LINKS = ("link ", "unplug ")  # the first word of the faults that can also interrupt gossip
 
-ALWAYS = "NO LIVE OWNER", "NO ANSWER"  # other columns are omitted when empty
+ALWAYS = ("NO LIVE OWNER", "NO ANSWER")  # the columns of `TIMES` that are shown even if empty
 # The columns of the data point table, each with the intervals that it sums up.
 TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "NO LIVE OWNER": lambda point: point.gaps,
@@ -97,7 +98,7 @@ def _show_failures(page: Page, answers: Answers) -> None:
 def _show_data(page: Page, answers: Answers) -> None:
     several_systems = len({point.system for point in answers.data}) > 1
     worst = sorted(answers.data, key=_severity, reverse=True)[:MOST_POINTS]
-    shown = [point for point in answers.data if point in worst]
+    shown = [point for point in answers.data if point in worst]  # in their original order
     names = [f"{point.system} {point.datum}" if several_systems else point.datum for point in shown]
     columns: list[Sequence[Cell | str]] = []
     for title, times in TIMES.items():
@@ -201,6 +202,7 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
         if groups:
             _show_groups(page, title, groups, questions)
     rows: list[Row] = [["PER RUN", "MEDIAN", "P95", "MAX"]]
+    # A "question" is the name of one result, such as "moves".
     for question, name in CLUSTER.items():
         distribution = spreads.cluster[question]
         as_text = _seconds if question in IN_SECONDS else _count
@@ -208,8 +210,8 @@ def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> 
             [name, *map(as_text, (distribution.median, distribution.p95, distribution.max))]
         )
     for question, name in (("packets", "datagrams"), ("bytes", "bytes")):
-        nodes = [spread[question] for spread in spreads.traffic.values()]
-        rows.append([f"{name} a node sends per second", *map(_count, _highest(nodes))])
+        by_node = [spread[question] for spread in spreads.traffic.values()]
+        rows.append([f"{name} a node sends per second", *map(_count, _highest(by_node))])
     page.table(rows)
     page.line()
     _show_seeds(page, runs)
@@ -222,11 +224,11 @@ def _show_seeds(page: Page, runs: Sequence[Answers]) -> None:
     page.line(f"{len(runs)} runs of {runs[0].duration:g} s, seeds {first} to {last}.")
     broken = [run for run in runs if run.violation is not None]
     if broken:
-        seeds = ", ".join(str(run.seed) for run in broken[:10])
+        seeds = ", ".join(str(run.seed) for run in broken[:_MOST_SEEDS])
         page.line(Cell(f"{len(broken)} runs violated a safety rule, seeds {seeds}", "bold red"))
     ownerless = [run for run in runs if run.ownerless]
     if ownerless:
-        seeds = ", ".join(str(run.seed) for run in ownerless[:10])
+        seeds = ", ".join(str(run.seed) for run in ownerless[:_MOST_SEEDS])
         page.line(
             Cell(f"{len(ownerless)} runs end with data points without a live owner", "bold red"),
             f", seeds {seeds}",
@@ -271,8 +273,8 @@ def _show_groups(
     :param questions: the row heading of each result to print.
     """
     rows: list[Row] = [[title, "", "MEDIAN", "P95", "MAX", "RUNS"]]
-    worst = sorted(groups, key=lambda name: -_most(groups[name].values()))[:MOST_POINTS]
-    shown = [name for name in groups if name in worst]
+    worst = sorted(groups, key=lambda name: -_maximum(groups[name].values()))[:MOST_POINTS]
+    shown = [name for name in groups if name in worst]  # in their original order
     first_question = next(iter(questions))
     for name in shown:
         label = name  # only in the first row of the group
@@ -289,7 +291,7 @@ def _show_groups(
     page.line()
 
 
-def _most(distributions: Iterable[AnswerDistribution]) -> float:
+def _maximum(distributions: Iterable[AnswerDistribution]) -> float:
     return max((spread.max or 0.0 for spread in distributions), default=0.0)
 
 
@@ -357,14 +359,14 @@ class _Follower(WorldObserver):
         self._bar = bar
         self._duration = duration
         self._steps = 0
-        self._next = time.monotonic() + BAR_DELAY
+        self._update_at = time.monotonic() + BAR_DELAY
 
     def stepped(self, now: float) -> None:
         """Update the bar, at most once per `PACE` seconds."""
         self._steps += 1
-        if self._steps % STEPS or time.monotonic() < self._next:
+        if self._steps % STEPS != 0 or time.monotonic() < self._update_at:
             return
-        self._next = time.monotonic() + PACE
+        self._update_at = time.monotonic() + PACE
         if not self._bar.tasks:
             self._bar.add_task("", total=round(self._duration))
             self._bar.start()

@@ -75,7 +75,7 @@ def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Eve
     selection = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
     answer = client.request(socket, "events", **selection)
     yield answer["events"]
-    while follow or answer["events"]:
+    while follow or answer["events"]:  # without --follow, an empty page is the end
         wait = WAIT if follow else 0.0
         try:
             answer = client.request(
@@ -106,6 +106,7 @@ def _concerning(name: str | None) -> Callable[[Event], bool]:
     if name is None:
         return lambda event: True
     # Match whole names only: 10.0.0.1 must not match 10.0.0.10.
+    # A "." or ":" may follow only as punctuation, that is, not before a letter or digit.
     pattern = re.compile(rf"(?<![\w.:/-]){re.escape(name)}(?![\w/-]|[.:]\w)")
     fields = ("system", "from", "to")
 

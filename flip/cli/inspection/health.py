@@ -59,9 +59,10 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
         with redirect_stderr(errors):
             path = control_socket(args)
         status = read(client.request(path, "status"))
-    except SystemExit:
+    except SystemExit:  # no node could be selected, and `errors` has the reason
         return UNKNOWN, errors.getvalue(), ""
     except ControlUnavailable as error:
+        # A path that was derived from a file depends on the user, so it may be the wrong one.
         path_is_derived = args.socket is None and args.config is not None
         missing = isinstance(error.__cause__, FileNotFoundError)
         if path_is_derived and missing and belongs_to_other_user(args.config, args.id):

@@ -1,7 +1,14 @@
 """``flip status``: show the health, peers and resources of a running node.
 
 The node answers with a JSON document, whose fields `flip/monitoring/status_types.py` defines.
-Fields that older nodes lack are read with `get`.
+Fields that older nodes lack are read with `get`. Some fields have other names than in the manual:
+
+- `in_touch` means that the node has quorum, and `settled` that it is ready.
+- A member's `state` is the failure detector's verdict, and its `status` is what it reports itself.
+- `standing` is the eligibility state for one system, and `datum` the ID of a data point.
+- `guard` is the lease watchdog.
+
+With a NAME, the command sends the request ``where`` instead, and `show_owners` prints the answer.
 """
 
 from __future__ import annotations
@@ -29,7 +36,9 @@ if TYPE_CHECKING:
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
 MOST_LINES = 10  # per system and kind: failed and waiting data points, and address problems
+MOST_POINTS = 20  # data points per table of leases or grants
 MOST_EVENTS = 5
+NOTHING_FOUND = 1  # exit status
 INTERVAL = 2.0  # seconds between refreshes with --watch
 OUTSIDERS = {"/witness": "the witness", "/operator": "an operator"}  # voters that are not nodes
 # Display names for the JSON values that are not shown as they are.
@@ -41,14 +50,7 @@ LABELS = {
     "second": "second primary",
 }
 Status: TypeAlias = "NodeStatus"
-
-
-MOST_POINTS = 20  # data points listed per system
-
-
-NOTHING_FOUND = 1  # exit status
-
-Point = Mapping[str, Any]
+Point = Mapping[str, Any]  # the ownership of one data point, in the answer to ``where``
 
 
 def add(subparsers: Any) -> None:
@@ -106,6 +108,7 @@ def _ask(path: Path, what: str | None) -> Any:
 
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
+    """Print the answer to `_ask` in the requested form, and return the exit status."""
     from flip.monitoring.status_types import read
 
     if args.json:
@@ -145,7 +148,8 @@ def _show_verdict(status: Status, page: Page) -> None:
         page.line(Cell(headline(status, problems), "green"))
     for problem in problems:
         critical = problem.severity is Severity.CRITICAL
-        marker = "ALARM" if critical or problem.cure is not None else "WAIT"
+        needs_action = critical or problem.cure is not None  # without a remedy, it clears by itself
+        marker = "ALARM" if needs_action else "WAIT"
         page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
     page.line()
 
@@ -226,7 +230,8 @@ def _member_state(member: Mapping[str, Any], *, is_silent: bool) -> Cell:
     if not lifecycle:  # a peer has no status until its first packet arrives
         lifecycle = "" if is_silent else "never seen"
     label = _label(state)
-    if lifecycle not in ("", "active", state):
+    says_more = lifecycle not in ("", "active", state)
+    if says_more:
         label = f"{label}, {_label(lifecycle)}"
     return Cell(label, style)
 
@@ -237,7 +242,8 @@ def _label(value: str) -> str:
 
 def _standing(standing: str, lifecycle: str | None) -> str:
     """Return the label of an eligibility state; a node that is not ready advertises "failing"."""
-    return _label("joining" if (standing, lifecycle) == ("failing", "joining") else standing)
+    is_not_ready = standing == "failing" and lifecycle == "joining"
+    return _label("joining" if is_not_ready else standing)
 
 
 def _voter_names(votes: list[str]) -> str:
@@ -266,6 +272,7 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     problems = []
     if member["config"] == "differs":
         problems.append("runs a different configuration")
+    # With a role check, a standby is not eligible, but that is its normal state.
     ineligible = [
         f"{name} ({_standing(system['standing'], member['status'])})"
         for name, system in member["systems"].items()
@@ -294,8 +301,10 @@ def _show_systems(status: Status, page: Page) -> None:
     if status.get("drained"):
         page.line("This node is drained until 'flip undrain', also for systems that are added.")
     for name, system in status["systems"].items():
-        if (left := system.get("paused")) is not None:
-            text = f"health results are frozen for another {lasted(left)}, or until 'flip resume'"
+        if (remaining := system.get("paused")) is not None:
+            text = (
+                f"health results are frozen for another {lasted(remaining)}, or until 'flip resume'"
+            )
             page.paragraph(Cell(f"{name}: PAUSED:", "yellow"), text)
         _show_eligibility(status, name, page)
         for check in checks_of(system):
@@ -323,7 +332,8 @@ def _show_eligibility(status: Status, name: str, page: Page) -> None:
     roles = _roles(status, name)
     if roles:
         page.paragraph(Cell(f"{name} follows the primary:"), roles)
-    if system["standing"] == "standby":
+    # "ineligible" is the reason as text, or None if this node is eligible.
+    if system["standing"] == "standby":  # normal, so it is not highlighted
         page.paragraph(Cell(f"{name}:"), system["ineligible"] or "")
     elif roles and system["standing"] == "unknown":  # an owner keeps serving
         page.paragraph(Cell(f"{name}: ROLE UNKNOWN:", "bold red"), system["ineligible"] or "")
@@ -337,15 +347,16 @@ def _show_check(name: str, check: Any, page: Page) -> None:
     """Print why a check of the system `name` has failed, and the effect; nothing if it has not."""
     if not check["reason"]:
         return
-    if check.get("role"):
+    if check.get("role"):  # a role check fails on every standby, which is no fault
         page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
         return
-    penalty = demotion(check)
+    penalty = demotion(check)  # None if the failure makes the node ineligible
     effect = "unhealthy" if penalty is None else f"penalty {penalty}"
+    # "fit" lags behind the results; "for" is the time since it last changed.
     health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
-    if (left := check.get("changes_in")) is not None:
+    if (remaining := check.get("changes_in")) is not None:
         change = "fails" if check["fit"] else "passes"
-        health += f", {change} in {lasted(left)}"
+        health += f", {change} in {lasted(remaining)}"
     page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
 
 
@@ -377,12 +388,13 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
         if units := system.get("units"):
             where = "on this node" if system["held"] else "when it takes over"
             page.paragraph(Cell(f"{name}:"), f"runs {', '.join(units)} {where}")
-        managed = system["addresses"]
+        managed = system["addresses"]  # by data point; None unless flip itself sets the VIPs
         if not managed:
             continue
         assigned = [entry for entry in managed.values() if entry["interface"] is not None]
         if assigned:
             interfaces = ", ".join(sorted({entry["interface"] for entry in assigned}))
+            # "left" is the time until the kernel removes the addresses; None if it never does.
             lifetimes = [entry["left"] for entry in assigned if entry["left"] is not None]
             lease = (
                 f"; if flip dies, the kernel removes them in {min(lifetimes):.1f} s"
@@ -402,6 +414,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
 
 
 def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
+    """Print the VIPs that have answered a peer's probe, and the age of the oldest answer."""
     ages = {ip: age for entry in managed.values() for ip, age in entry.get("verified", {}).items()}
     if ages:
         from flip.abbreviation import few
@@ -441,8 +454,8 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
         page.line(f"The lease watchdog ({state}) protects {points}.")
         if device := guard.get("device"):
             timeout = f" (timeout {device['timeout']} s)" if device["timeout"] else ""
-            name = " ".join(filter(None, ("The watchdog device", device["path"])))
-            page.line(f"{name}{timeout} is {_device_state(device)}.")
+            path = f" {device['path']}" if device["path"] else ""
+            page.line(f"The watchdog device{path}{timeout} is {_device_state(device)}.")
     for name, system in status["systems"].items():
         if system["grants"] is not None:
             _show_leases(name, system["grants"], page)
@@ -456,7 +469,8 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
 def _device_state(device: Mapping[str, Any]) -> str:
     if device["armed"]:
         return "armed"
-    return "UNUSABLE" if any(device["systems"].values()) else "not armed"
+    problems = device["systems"].values()  # why it cannot protect each system, or None
+    return "UNUSABLE" if any(problems) else "not armed"
 
 
 def _show_leases(name: str, grants: Mapping[str, Any], page: Page) -> None:
@@ -485,6 +499,7 @@ def _lease_left(seconds: float | None) -> str:
 
 
 def _release_time(point: Mapping[str, Any]) -> Cell | str:
+    """Return when this node will release a leased data point: in `lets_go` seconds, or now."""
     if point["lets_go"] is None:
         return Cell("no lease", "yellow")
     if not point["permitted"]:
@@ -493,6 +508,7 @@ def _release_time(point: Mapping[str, Any]) -> Cell | str:
 
 
 def _show_granted(name: str, points: Mapping[str, Any], page: Page) -> None:
+    """Print this voter's grants, each with the time until a different node can get it."""
     if not points:
         page.line(f"{name}: this node is a lease voter and has no active grants")
         return
@@ -509,8 +525,8 @@ def _show_omitted_count(count: int, page: Page) -> None:
 
 
 def lookup_status(answer: Mapping[str, Any], what: str) -> int:
-    """Return the exit status, and print an error if the name is unknown."""
-    if answer["points"] or answer.get("known"):
+    """Return the exit status for a ``where`` answer, and print an error if `what` is unknown."""
+    if answer["points"] or answer.get("known"):  # a known system or node may have no data points
         return 0
     text = f"no data point matches {what}; expected a data point, a system, or a node"
     print(f"flip status: {text}", file=sys.stderr)
@@ -530,18 +546,19 @@ def show_owners(answer: Mapping[str, Any], page: Page) -> None:
 
 def _show_point(point: Point, page: Page, *, in_touch: bool) -> None:
     name = Cell(f"{point['datum']} ({point['system']})", "bold")
-    arrival = point["since"]
+    arrival = point["since"]  # the event in which the owner acquired it
     next_owner = point["next"]
     since = ""
     if arrival is not None:
-        since = f", since {when(arrival['time'])} ({lasted(max(time.time() - arrival['time'], 0))})"
+        age = max(time.time() - arrival["time"], 0)
+        since = f", since {when(arrival['time'])} ({lasted(age)})"
     if point["servers"]:
         page.line(name, " is on ", _servers(point), since)
     else:
         page.line(name, " has ", Cell("NO OWNER", "bold red"))
     if arrival is not None:
         page.paragraph(Cell("reason:"), arrival["text"])
-    if point["why"]:
+    if point["why"]:  # this node has not yet applied the placement
         page.paragraph(Cell("on this node:"), point["why"])
     if not in_touch:
         page.paragraph(Cell("next owner:"), "none, because there is no quorum; see 'flip status'")

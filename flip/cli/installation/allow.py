@@ -126,6 +126,8 @@ def device_of(path: str) -> str:
 def _local_configs(path: str, id: str | None) -> list[Config]:
     """Return the configurations of all nodes on this host, by the file and by their revisions.
 
+    With `id`, the file contributes only that node.
+
     :raises ConfigError: the file is invalid, or has no server for this host.
     """
     from flip.cli.committed import local_configs
@@ -135,10 +137,10 @@ def _local_configs(path: str, id: str | None) -> list[Config]:
     document = read_document(path)
     servers = document.value.get("servers")
     first_id = next(iter(servers), None) if isinstance(servers, dict) else None
-    cluster = from_document(
-        path, document, id or document.value.get("id") or first_id, needs_socket=False
-    )
+    any_id = id or document.value.get("id") or first_id  # each gives the same list of servers
+    cluster = from_document(path, document, any_id, needs_socket=False)
     local_ids = [server.id for server in cluster.servers.values() if is_local(server.ip)]
+    # For an ID of None, the loader identifies this host as usual, or reports that it cannot.
     ids: Iterable[str | None] = [id] if id or not local_ids else local_ids
     configs = [from_document(path, document, node, needs_socket=False) for node in ids]
     return [*configs, *local_configs(path, document.value)]
@@ -171,8 +173,10 @@ def allow(
         before = permissions.read(ROOT)
     except (OSError, ValueError) as error:
         raise NotAllowed(f"{ROOT / permissions.POLKIT_RULE}: {error}. Delete it.") from error
+    # `verbs` has the permitted systemd actions, such as "start", by unit.
     verbs, problems = resolution.resolve(systemd, units)
     unlisted = before.units.keys() - verbs.keys()
+    # A unit that still runs stays allowed, or flip could not stop it.
     retained = before.units if keep else resolution.running(systemd, unlisted)
     for name in retained:
         # Of the old and the new list of permitted verbs, the longer one allows more.
@@ -185,9 +189,9 @@ def allow(
             problems.append(f"{shown(device)} is not below /dev; correct watchdog_device")
             device = None
     after = permissions.Permissions(
-        verbs,
-        device or (before.device if keep else None),
-        before.script_users if script_users is None else script_users,
+        units=verbs,
+        device=device or (before.device if keep else None),
+        script_users=before.script_users if script_users is None else script_users,
     )
     for line in [*_changes(before, after)] or ["No permission changes."]:
         say(line)
@@ -228,7 +232,9 @@ def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
     """Yield the name and the description of each permission."""
     for name, verbs in permissions.units.items():
         action = "start and stop" if "start" in verbs else "stop"
-        yield name, f"{action} {'every instance of ' if '@.' in name else ''}{name}"
+        is_template = "@." in name
+        target = f"every instance of {name}" if is_template else name
+        yield name, f"{action} {target}"
     if permissions.device is not None:
         yield permissions.device, f"open {permissions.device}, which can reset this host"
     if permissions.script_users:
@@ -245,7 +251,8 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
     umask = os.umask(0o022)
     try:
         permissions.install(ROOT, permissions.files(after, user, unordered))
-        # udev applies its rule only when a device appears.
+        # udev applies its rule only when a device appears, so set the owners now. If both
+        # devices are the same, the second entry replaces the first.
         for device, owner in {before.device: "root", after.device: user}.items():
             if device is not None and (node := ROOT / device.lstrip("/")).is_char_device():
                 shutil.chown(node, owner)
@@ -255,6 +262,7 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
         os.umask(umask)
     setup.call("systemctl", "daemon-reload")
     if after.units:
+        # At shutdown, the active target makes flip stop before the units that it controls.
         setup.call("systemctl", "start", "--no-block", ORDERING_TARGET)
 
 

@@ -52,24 +52,24 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     from flip.programs.hooks import find_hooks
 
-    config = None
+    config = None  # stays None if the file cannot be loaded
     try:
         config = load(args.config, id=args.id)
         hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
-        tls_warnings(config)
+        tls_warnings(config)  # raises for an invalid TLS file; `_host_warnings` has the warnings
         _validate_tables(config)
         _validate_units(config)
         _validate_start(args.config, config)
     except ConfigError as error:
         if args.json:
-            _print_json(args.config, config, {}, error.problems)
+            _print_json(args.config, config, hooks={}, problems=error.problems)
         else:
             if config:
                 _print_warnings(_warnings(config, valid=False), Page(sys.stderr))
             print(error, file=sys.stderr)
         return BAD_CONFIGURATION
     if args.json:
-        _print_json(args.config, config, hooks, ())
+        _print_json(args.config, config, hooks, problems=())
         return 0
     page = Page()
     _print_warnings(_warnings(config, valid=True), page)
@@ -108,7 +108,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
         where = ("bind",) if config.bind else ("servers", config.id, "ip")
         message = f"cannot bind {address} here ({error.strerror}); the node's host must have it"
         yield ValidationIssue(where, message)
-    else:
+    else:  # this is the node's host, so its interfaces and routes matter
         yield from _vip_problems(config)
         yield from _exposed_routes(config)
         yield from unknown_sources(config, is_local)
@@ -148,7 +148,8 @@ def _validate_start(path: str, config: Config) -> None:
 
     :raises ConfigError: the node could not start.
     """
-    if not (os.path.lexists(config.state_dir) and config.path.is_file()):  # a pipe is read once
+    # The file is read again below, which is not possible with a pipe.
+    if not (os.path.lexists(config.state_dir) and config.path.is_file()):
         return
     from flip.config.build import layout
     from flip.consensus.active_config import starting, stored
@@ -156,16 +157,14 @@ def _validate_start(path: str, config: Config) -> None:
     from flip.consensus.revision import decode
 
     try:
-        state = stored(path, config.state_dir, str)
+        state = stored(path, config.state_dir, fresh=str)  # only reading, so new state needs no ID
     except ConfigError:
         return  # unreadable state says nothing about the file
     if not state.number:
         return  # the node has no revision
     stored_server = layout(decode(state.document).file).servers.get(config.id)
-    if stored_server is None or (stored_server.ip, stored_server.port) != (
-        config.me.ip,
-        config.me.port,
-    ):
+    own_address = (config.me.ip, config.me.port)
+    if stored_server is None or (stored_server.ip, stored_server.port) != own_address:
         return  # the state may be that of a different cluster
     host = LocalHost(path)
     try:
@@ -185,9 +184,10 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
 
     systemd = Systemd()
     if with_units(config):
-        with suppress(SystemdUnavailable):  # the survey reports it
+        with suppress(SystemdUnavailable):  # `unit_faults` reports it
             systemd = systemd.as_service()
     faults = unit_faults(config, systemd, permissions=True)
+    # For an absent unit, `_validate_units` raises an error instead.
     yield from (issue for issue, fault in faults if not fault.absent)
     for name, text in hazards(Systemd(), with_units(config)):
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
@@ -205,8 +205,10 @@ def _service_warnings(config: Config, reported: Collection[Problem]) -> Iterator
         return  # this host has no systemd
     if unit is None:
         return
+    # flip@ID.service is told its ID, whereas flip.service must find it by itself.
+    given_id = config.id if "@" in unit else None
     try:
-        rehearsal = rehearse(unit, config.path, config.id if "@" in unit else None)
+        rehearsal = rehearse(unit, config.path, given_id)
     except SystemdUnavailable as error:
         yield Problem("", f"cannot be tested as {unit}: {error.details}")
         return
@@ -229,6 +231,7 @@ def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
         system = config.systems[name]
         if system.alive != "ip_up":
             continue
+        # `special` has the data points that are written as lists or objects.
         configs = [point.config for point in system.special.values()]
         if len(configs) < len(system.data):  # the other data points use the system's config
             configs.append(system.config)
@@ -324,6 +327,7 @@ def _print_json(
     hooks: dict[str, dict[str, Hook]],
     problems: tuple[Problem, ...],
 ) -> None:
+    """Print the result for ``--json``; `config` is None if the file could not be loaded."""
     answer: dict[str, Any] = {
         "ok": not problems,
         "file": file,

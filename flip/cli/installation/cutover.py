@@ -1,7 +1,11 @@
 """``flip cutover``: replace keepalived or vippy with flip, or the reverse, without an outage.
 
 This module reads the options and reports the result; `flip.cutover` has the checks and the
-procedure. `config` is this node's file, and `cluster` is the same with the committed placement.
+procedure. The command runs on all hosts at once, and its instances keep in step over UDP (`peers`).
+
+`config` is this node's file, and `cluster` is the same with the committed placement. `old` is the
+daemon to stop, and `new` the one to start. Of the options `args.old` (``--from``) and `args.new`
+(``--to``), exactly one is set, to the name of the daemon that is not flip.
 """
 
 from __future__ import annotations
@@ -40,6 +44,8 @@ TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
 REFUSED = 1
 NOT_ROLLED_BACK = 3
 NOT_ENABLED = 4
+
+_HIGHEST_PORT = 65535
 INTERRUPTING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGTSTP)
 
 
@@ -135,16 +141,17 @@ def run(args: argparse.Namespace) -> int:
     scope = CutoverScope(cluster, config.id, args.without)
     unit, starts_by_unit = _flip_unit(args, config)
     old, new = _daemons(args, config, cluster, unit)
-    addresses = scope.present()
+    addresses = scope.present()  # the VIPs that are on this host now
     plan = f"{old.name} to {new.name} on {', '.join(scope.hosts)}, digest {cluster.digest.hex()}"
     peers = _peers(config, cluster, scope, plan, port=args.port, has_vips=bool(addresses))
-    count = portion(len(addresses), len(scope.vips), "VIP")
-    finished = new.is_running() and not old.is_running()
+    vip_count = portion(len(addresses), len(scope.vips), "VIP")
+    # The command is being repeated after a cutover that has succeeded.
+    already_done = new.is_running() and not old.is_running()
     checklist = Checklist(config, scope, old, new, addresses, _report)
 
     def check() -> bool:
         """Check this host; return whether flip must acquire its VIPs before standbys start."""
-        if finished:
+        if already_done:
             checklist.check_finished()
             return False
         return checklist.check(
@@ -157,18 +164,19 @@ def run(args: argparse.Namespace) -> int:
     with closing(peers.sock):
         host = LinuxHost(peers.sock)
         try:
-            acquires_first = (
-                check() if args.check else vet(check, peers, host, time.monotonic, _refused)
-            )
+            if args.check:
+                acquires_first = check()
+            else:  # `vet` runs the check, and stops the commands on the other hosts if it fails
+                acquires_first = vet(check, peers, host, time.monotonic, refused=_refused)
         except FlipError as error:
             if args.check:  # otherwise, `vet` has printed it
                 _refused(error)
             return BAD_CONFIGURATION if isinstance(error, ConfigError) else REFUSED
-        if finished:
-            _report(f"{new.name} has already replaced {old.name}, and holds {count} here.")
-            return 0 if args.check else _set_boot(old, new)
+        if already_done:
+            _report(f"{new.name} has already replaced {old.name}, and holds {vip_count} here.")
+            return 0 if args.check else _make_permanent(old, new)
         if args.check:
-            _report(f"{config.id} has {count}, and is ready for the cutover to {new.name}.")
+            _report(f"{config.id} has {vip_count}, and is ready for the cutover to {new.name}.")
             return 0
         cutover = Cutover(
             scope,
@@ -188,8 +196,8 @@ def run(args: argparse.Namespace) -> int:
         except RollbackFailed as error:
             print(f"flip cutover: {error}", file=sys.stderr)
             return NOT_ROLLED_BACK
-    _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {count} here.")
-    return _set_boot(old, new)
+    _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {vip_count} here.")
+    return _make_permanent(old, new)
 
 
 def _flip_unit(args: argparse.Namespace, config: Config) -> tuple[str | None, bool]:
@@ -198,9 +206,9 @@ def _flip_unit(args: argparse.Namespace, config: Config) -> tuple[str | None, bo
     from flip.units.rehearsal import service_of
 
     unit = args.unit or unit_started_by(args.start_flip or ())
-    starts_by_unit = bool(unit) or args.start_flip is None
+    starts_by_unit = bool(unit) or args.start_flip is None  # the default command is systemctl
     has_both_commands = args.start_flip and args.stop_flip
-    if not unit and not has_both_commands:
+    if not unit and not has_both_commands:  # a default command needs the name, so look it up
         with suppress(SystemdUnavailable):  # the checks report that, with the remedy
             unit = (service_of(config.path, config.id) or "").removesuffix(".service")
     return unit, starts_by_unit
@@ -212,6 +220,7 @@ def _daemons(
     """Return the daemon to stop, and the one to start."""
     from flip.cutover.daemons import FlipDaemon, ManagedDaemon
 
+    # The units that may keep running without flip. Those of exclusive systems need its leases.
     spared = {
         name: system.units for name, system in cluster.systems.items() if not system.exclusive
     }
@@ -236,13 +245,10 @@ def _peers(
     """
     from flip.cutover.peers import CutoverPeers, CutoverState
 
-    port = port or min(65535, max(server.port for server in cluster.servers.values()) + 1)
-    return CutoverPeers(
-        CutoverState(config.id, plan, has_vips),
-        (config.bind or config.me.ip, port),
-        {id: cluster.servers[id].ip for id in scope.hosts if id != config.id},
-        config.keys,
-    )
+    port = port or min(_HIGHEST_PORT, max(server.port for server in cluster.servers.values()) + 1)
+    own_address = (config.bind or config.me.ip, port)
+    peer_ips = {id: cluster.servers[id].ip for id in scope.hosts if id != config.id}
+    return CutoverPeers(CutoverState(config.id, plan, has_vips), own_address, peer_ips, config.keys)
 
 
 def _roll_back_on_signals(cutover: Cutover) -> None:
@@ -256,12 +262,13 @@ def _roll_back_on_signals(cutover: Cutover) -> None:
 
 
 def _refused(error: FlipError) -> None:
+    """Print why the cutover does not begin; a `ConfigError` begins with the file's name."""
     prefix = "" if isinstance(error, ConfigError) else "flip cutover: "
     print(f"{prefix}{error}", file=sys.stderr, flush=True)
 
 
-def _set_boot(old: ManagedDaemon, new: ManagedDaemon) -> int:
-    """Make the cutover outlast a reboot, and return the exit status."""
+def _make_permanent(old: ManagedDaemon, new: ManagedDaemon) -> int:
+    """Enable the new daemon at boot and disable the old one; return the exit status."""
     status = 0
     for daemon in (new, old):
         if not daemon.uses_systemd:

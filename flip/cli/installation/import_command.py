@@ -111,6 +111,7 @@ def run(args: argparse.Namespace) -> int:
         print("No script needs --script-users, so flip keeps its sandbox.", file=sys.stderr)
     if others := [id for id in cluster.settings["servers"] if id != cluster.here]:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
+        # If this host is no node, --directory says nothing about the directory on the nodes.
         directory = args.directory if cluster.here else paths.SYSTEM_FILE.parent
         line = init.command(
             directory, cluster.settings, key, cluster.comments, script_users=needs_script_users

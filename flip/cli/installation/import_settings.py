@@ -72,9 +72,8 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     conversion = CONVERTERS[_format(args.files)](args.files, options)
     if problem := options.witness_problem(len(conversion.nodes)):
         raise ImportRefused.at(None, problem)
-    if options.units and not any(
-        "units" in system.settings for system in conversion.systems.values()
-    ):
+    has_units = any("units" in system.settings for system in conversion.systems.values())
+    if options.units and not has_units:
         raise ImportRefused.at(
             None,
             "--units converts nothing: it needs notify scripts that this host can read, that start"
@@ -84,7 +83,7 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     settings = _settings(conversion, options, PORT if args.port is None else args.port)
     here = _this_host({**conversion.nodes, **options.arbiters})
     id = here or next(iter(conversion.nodes))
-    try:
+    try:  # any key will do for the validation; the caller chooses the real one
         config = assemble(file, {**settings, "key": new_key()}, id=id, needs_socket=bool(here))
     except ConfigError as error:
         raise ImportRefused(_located(error.problems, conversion)) from None
@@ -103,7 +102,14 @@ def _options(args: argparse.Namespace) -> ImportOptions:
     nodes = read_nodes(args.node or ())
     arbiters = read_nodes(args.arbiter or (), "--arbiter")
     witness = tuple(args.witness or ())
-    return ImportOptions(nodes, witness, arbiters, _this_host(nodes), args.script_users, args.units)
+    return ImportOptions(
+        nodes=nodes,
+        witness=witness,
+        arbiters=arbiters,
+        here=_this_host(nodes),
+        script_users=args.script_users,
+        units=args.units,
+    )
 
 
 def _this_host(nodes: Mapping[str, str]) -> str | None:
@@ -117,7 +123,7 @@ def _this_host(nodes: Mapping[str, str]) -> str | None:
 
 def _format(files: Sequence[str]) -> FileFormat:
     """Return the format that all files have."""
-    formats: dict[str, FileFormat] = {}
+    formats: dict[str, FileFormat] = {}  # by real path
     obstacles: list[Obstacle] = []
     for file in files:
         try:
@@ -174,6 +180,7 @@ def _comments(conversion: Conversion) -> Comments:
 def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Obstacle]:
     """Yield the errors in the new settings, each at the origin of its system."""
     for problem in problems:
+        # The final dots keep the system "a" from matching a problem of the system "ab".
         origins = (
             system.origin
             for name, system in conversion.systems.items()
@@ -184,6 +191,7 @@ def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Ob
 
 def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
     """Yield an obstacle for each node or witness whose address serves a second purpose."""
+    # Pairs of an address and its purpose.
     uses = [
         (member, "a VIP")
         for system in settings["cluster"]["system"].values()
@@ -195,7 +203,7 @@ def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
     first_uses: dict[bytes, str] = {}
     for text, use in uses:
         address = host(text)
-        if not address:
+        if not address:  # not an IP address
             continue
         other = first_uses.setdefault(address.packed, use)
         if other != use:
@@ -212,7 +220,8 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
         # The reason why an unprivileged user cannot run the program, if there is one.
         access_problem = why_closed(program.name) if os.path.isabs(program.name) else None
         user = program.user if os.geteuid() == 0 else None  # only root can try another user
-        if access_problem and program.user != user:
+        can_test_as_its_user = program.user == user
+        if access_problem and not can_test_as_its_user:
             continue  # only the program's own user could tell whether it runs
         try:
             find_hook(program.name, base=base, hook_dir=None, path=path, user=user)
@@ -223,6 +232,7 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
                 " remove the script from the file",
             )
         else:
+            # Root has found it, but the service would run it as flip's unprivileged user.
             if access_problem and is_service and not program.user:
                 yield Obstacle(
                     program.location,

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
+# The options that describe the cluster, and so conflict with an invitation.
 CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port", "unit", "fence")
 CUTOVER_ADVICE = (
     "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
@@ -121,12 +122,14 @@ def run(args: argparse.Namespace) -> int:
             key = earlier_key(key_file, file, commented(settings)) or new_key()
         else:
             settings, key, imported_comments = _received(args)
+        is_imported = imported_comments is not None
+        # Every check precedes `write`, so that a refusal leaves no files behind.
         config = _validated(file, settings, key)
-        remarks = _reviewed_scripts(config) if imported_comments else []
-        _check_interfaces(config, imported_comments is not None)
-        _check_script_users(config, args.script_users)
+        remarks = _reviewed_scripts(config) if is_imported else []
+        _check_interfaces(config, imported=is_imported)
+        _check_script_users(config, has_flag=args.script_users)
         _check_leases(config)
-        find_hooks(config, os.environ.get("PATH", os.defpath))
+        find_hooks(config, os.environ.get("PATH", os.defpath))  # raises if a program is missing
     except UnusableOption as error:
         return invalid("init", error.details)
     except ConfigError as error:
@@ -139,8 +142,8 @@ def run(args: argparse.Namespace) -> int:
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
-    allow_service(config)
-    print(f"\n{CUTOVER_ADVICE if imported_comments else start_advice(file)}", file=sys.stderr)
+    allow_service(config)  # last, so that the invitation is printed even if this fails
+    print(f"\n{CUTOVER_ADVICE if is_imported else start_advice(file)}", file=sys.stderr)
     return 0
 
 
@@ -178,6 +181,7 @@ def _is_service(config: Config) -> bool:
     from flip.hooks.units import BOOTED
 
     is_service_file = config.path.absolute() == paths.SYSTEM_FILE
+    # `BOOTED` exists while systemd runs, and `service_group` is None unless this user is root.
     return is_service_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
 
 
@@ -224,7 +228,8 @@ def _allow_units(config: Config) -> None:
     if _is_service(config):
         say("\nPermissions of flip.service:")
         fenced = any(system.fence for system in systems)
-        allow.allow(units, allow.device_of(str(config.path)) if fenced else None, say, keep=True)
+        watchdog_device = allow.device_of(str(config.path)) if fenced else None
+        allow.allow(units, watchdog_device, say, keep=True)
         for warning in check.unit_warnings(config):
             say(f"warning: {warning.problem}")
     else:
@@ -240,7 +245,10 @@ def start_advice(file: Path) -> str:
 
 
 def earlier_key(key_file: Path, file: Path, text: str) -> str | None:
-    """Return the key of an earlier run with the same options, whose line is then printed again."""
+    """Return the existing key if `file` already has the content `text`, or else None.
+
+    A repeated command thus changes nothing, and prints the same invitation again.
+    """
     with suppress(OSError, ValueError):  # `write` reports files that are in the way
         if private_files.has_content(file, text) and key_file.is_file():
             (key,) = key_file.read_text(encoding="utf-8").splitlines()
@@ -263,7 +271,7 @@ def command(
     """
     content: dict[str, Any] = {"settings": settings, "key": key}
     if comments:
-        content["comments"] = [*comments.items()]
+        content["comments"] = [*comments.items()]  # as pairs: a path cannot be a JSON key
     flags = ["--script-users"] if script_users else []
     words = ["flip", "init", *flags, "--from", invitation.write(content)]
     if directory.absolute() != paths.SYSTEM_FILE.parent:
@@ -272,7 +280,10 @@ def command(
 
 
 def _received(args: argparse.Namespace) -> tuple[Settings, str, Comments | None]:
-    """Return the settings, key and comments in the invitation of ``--from``."""
+    """Return the settings, key and comments in the invitation of ``--from``.
+
+    The comments are None unless ``flip import`` has printed it.
+    """
     for name in CLUSTER_OPTIONS:
         if getattr(args, name) is not None:
             raise UnusableOption(f"--{name} cannot be used with --from: all hosts share one file")
@@ -320,6 +331,7 @@ def _check_interfaces(config: Config, imported: bool) -> None:
     """Refuse a configuration that names an interface that this host lacks."""
     named = {*_interfaces(config).values()}
     if config.witness is not None:
+        # A link-local address names its interface after "%".
         named |= {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
     present = [name for _, name in socket.if_nameindex()]
     if missing := sorted(named.difference(present)):
@@ -337,6 +349,9 @@ def _check_interfaces(config: Config, imported: bool) -> None:
 def _reviewed_scripts(config: Config) -> list[str]:
     """Read this host's scripts, which the import could not, and return the warnings about them.
 
+    Under keepalived, a check script can move all VIPs by stopping that daemon. Under flip, the
+    same effect needs such a check in each of the node's systems.
+
     :raises UnusableOption: one relies on keepalived, or would start it.
     """
     from flip.config.sections.keepalived_notify import programs_of
@@ -345,8 +360,8 @@ def _reviewed_scripts(config: Config) -> list[str]:
 
     problems: list[str] = []
     remarks: list[ReportNote] = []
-    stopping: list[str] = []  # the titles of the checks whose scripts stop keepalived
-    unmoved = {*config.me.systems}  # the systems that no such check makes unhealthy
+    stopping_checks: list[str] = []  # the titles of those whose scripts stop keepalived
+    unmoved_systems = {*config.me.systems}  # those that no such check makes unhealthy
     for name in config.me.systems:
         system = config.systems[name]
         for check in system.checks:
@@ -357,17 +372,18 @@ def _reviewed_scripts(config: Config) -> list[str]:
             problems += (finding.message for finding in script_review.lost_failovers(argv))
             remarks += script_review.remarks(effects, notifies=False)
             if script_review.causes_failover(effects):
-                stopping.append(check.title)
-                if not check.penalty:
-                    unmoved.discard(name)
-        for _, _, program in programs_of(system, config.id):
+                stopping_checks.append(check.title)
+                if not check.penalty:  # with a penalty, the node would stay healthy
+                    unmoved_systems.discard(name)
+        for _key, _path, program in programs_of(system, config.id):  # its notify scripts
             argv = (program,) if isinstance(program, str) else program
             problems += (finding.message for finding in script_review.unwanted_starts(argv))
             remarks += script_review.remarks(script_effects.effects(argv), notifies=True)
-    if stopping and unmoved:
+    if stopping_checks and unmoved_systems:
         problems.append(
-            f"on this host, the {stopping[0]} stops keepalived, which moved all VIPs, but its"
-            f" failure would not make this node unhealthy for {', '.join(sorted(unmoved))}. Import"
+            f"on this host, the {stopping_checks[0]} stops keepalived, which moved all VIPs, but"
+            " its failure would not make this node unhealthy for"
+            f" {', '.join(sorted(unmoved_systems))}. Import"
             " again on this host, and replace the files on the others"
         )
     if problems:
@@ -382,7 +398,8 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
     """
     from flip.consensus.acceptor_store import AGREEMENT
 
-    if os.path.exists(config.state_dir / AGREEMENT) and not os.path.lexists(config.path):
+    has_cluster_state = os.path.exists(config.state_dir / AGREEMENT)
+    if has_cluster_state and not os.path.lexists(config.path):
         raise NotWritten(
             f"{config.state_dir} has the state of an earlier cluster, which would take precedence"
             " over the new files. To keep that cluster, restore its flip.json, or use 'flip join'."

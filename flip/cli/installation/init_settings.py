@@ -46,7 +46,8 @@ from flip.kernel.sockets import HostSockets
 KEY_FILE = "flip.key"
 SYSTEM = "ip"  # the name of the new system if it has only VIPs
 SERVICE = "service"  # its name if it has units
-KERNEL_LEASE = 3000  # milliseconds
+KERNEL_LEASE = 3000  # milliseconds; `SYSTEM_COMMENTS` explains the setting
+_FEWEST_FOR_LEASES = 3  # nodes; in a pair, a lease needs both, so nothing would fail over
 
 HEADER = """\
 // The configuration of a flip cluster, the same on every host. Each node finds its
@@ -55,6 +56,8 @@ HEADER = """\
 """
 WIDTH = 100  # columns beyond which a list or object is written on several lines
 
+# The comment above each setting, by its path: a tuple of the keys that lead to it. The paths in
+# `SYSTEM_COMMENTS` and `SERVICE_COMMENTS` start at a system, and all others at the top of the file.
 Comments = Mapping[JsonPath, str]
 
 TOP_COMMENTS: Comments = {
@@ -105,10 +108,11 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     interfaces = [
         _detect_interface(vip) if args.interface is None else args.interface for vip in vips
     ]
-    if args.fence and (not args.unit or len(nodes) < 3):
+    is_exclusive = bool(args.unit) and len(nodes) >= _FEWEST_FOR_LEASES
+    if args.fence and not is_exclusive:
         raise UnusableOption("--fence requires --unit, and at least three nodes")
     if args.unit:
-        system = _service_system(args, interfaces, len(nodes))
+        system = _service_system(args, interfaces, is_exclusive=is_exclusive)
     else:
         system = _vip_system(args.vip, interfaces)
     return settings | {"cluster": {"system": {name: system}}}
@@ -135,22 +139,25 @@ def _witnesses(options: list[str] | None, nodes: Mapping[str, str], vips: list[s
 
 
 def _service_system(
-    args: argparse.Namespace, interfaces: list[str], node_count: int
+    args: argparse.Namespace, interfaces: list[str], *, is_exclusive: bool
 ) -> dict[str, Any]:
-    """Return a system whose one data point has all units and VIPs."""
+    """Return a system whose one data point has all units and VIPs.
+
+    :param interfaces: the interface of each VIP; empty without VIPs.
+    """
     system: dict[str, Any] = {"type": "failover", "failback": "manual"}
-    if node_count >= 3:  # in a pair, a lease needs both nodes, so nothing would fail over
+    if is_exclusive:
         system["exclusive"] = True
     if args.fence:
         system["fence"] = args.fence
-        if (lease := _lease_for_device()) > FENCED_LEASE:
+        if (lease := _lease_for_device()) > FENCED_LEASE:  # longer than the default
             system["lease"] = lease
     if not interfaces:
         return system | {"data": [SERVICE], "units": args.unit}
     if len(set(interfaces)) > 1:
         raise UnusableOption("with --unit, all VIPs must be on one interface; add the others later")
     config: dict[str, Any] = {"interface": interfaces[0]}
-    if "exclusive" not in system:
+    if not is_exclusive:  # the VIPs of an exclusive system already expire with its lease
         config["kernel_lease"] = KERNEL_LEASE
     data = args.vip if len(args.vip) == 1 else [args.vip]  # a nested list is one group
     return system | {"provider": "address", "config": config, "data": data, "units": args.unit}
@@ -159,18 +166,21 @@ def _service_system(
 def _lease_for_device() -> int:
     """Return the shortest `lease` for this host's watchdog device; 0 if it has no usable one."""
     try:
-        return required_lease(device.inspect(device.device_path(None, os.environ)).delay)
+        default_path = device.device_path(None, os.environ)
+        return required_lease(device.inspect(default_path).delay)
     except UnusableDevice:
         return 0
 
 
 def _vip_system(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
     """Return a system that spreads the VIPs over the nodes."""
+    # The first VIP's interface is that of the system; a VIP elsewhere overrides it.
+    default_interface = interfaces[0]
     data = [
-        vip if interface == interfaces[0] else {"id": vip, "config": {"interface": interface}}
+        vip if interface == default_interface else {"id": vip, "config": {"interface": interface}}
         for vip, interface in zip(vips, interfaces, strict=True)
     ]
-    config = {"interface": interfaces[0], "kernel_lease": KERNEL_LEASE}
+    config = {"interface": default_interface, "kernel_lease": KERNEL_LEASE}
     return {"provider": "address", "type": "shard", "config": config, "data": data}
 
 
@@ -219,7 +229,8 @@ def _detect_gateway(cluster_ips: Collection[str]) -> str:
     """Return a default gateway that is not one of the cluster's addresses, in their IP version."""
     for version in dict.fromkeys(ip_address(ip).version for ip in cluster_ips):
         for gateway in default_gateways(version):
-            if gateway.partition("%")[0] not in cluster_ips:
+            without_zone, _, _ = gateway.partition("%")
+            if without_zone not in cluster_ips:
                 return gateway
     raise UnusableOption(
         "two nodes need a witness as a tiebreaker, and this host has no default gateway outside the"
@@ -235,7 +246,11 @@ def commented(settings: Mapping[str, Any], comments: Comments = COMMENTS) -> str
     expanded.add(("servers",))
 
     def lines(path: JsonPath, label: str, value: Any, comma: str) -> Iterator[str]:
-        """Yield the lines of the value at `path`, between its `label` and `comma`, if any."""
+        """Yield the lines of the value at `path`, with its comment.
+
+        :param label: the quoted key and colon before the value; empty in a list and at the top.
+        :param comma: what follows the value; empty after the last one.
+        """
         indent = "  " * len(path)
         if path in comments:
             yield f"{indent}// {escape_line(comments[path])}"
@@ -258,7 +273,8 @@ def commented(settings: Mapping[str, Any], comments: Comments = COMMENTS) -> str
             yield from lines((*path, key), child_label, value[key], separator)
         yield f"{indent}{closing}{comma}"
 
-    return HEADER + "\n".join(lines((), "", dict(settings), "")) + "\n"
+    body = lines(path=(), label="", value=dict(settings), comma="")
+    return HEADER + "\n".join(body) + "\n"
 
 
 def interfaces_for(ip: str) -> list[str]:
@@ -280,7 +296,7 @@ def interfaces_for(ip: str) -> list[str]:
     longest_prefix = max((address.prefix for address in matches), default=0)
     return sorted(
         {
-            socket.if_indextoname(address.number)
+            socket.if_indextoname(address.number)  # the index of its interface
             for address in matches
             if address.prefix == longest_prefix
         }
@@ -294,12 +310,13 @@ def default_gateways(version: int) -> list[str]:
     """
     request = route_dump(family=family_of(version))
     with BlockingRequests(HostSockets()) as kernel:
-        return [gateway for _, gateway in sorted(kernel.listing(request, _default_route))]
+        return [gateway for _metric, gateway in sorted(kernel.listing(request, _default_route))]
 
 
 def _default_route(message: Message) -> tuple[int, str] | None:
-    """Return the metric and gateway of a default route in the main table."""
-    family, prefix_length, _, _, table, *_ = unpack(ROUTE_HEADER, message.payload)
+    """Return the metric and gateway of a default route in the main table; else None."""
+    # The header is the kernel's struct rtmsg; see rtnetlink(7).
+    family, prefix_length, _source_length, _tos, table, *_ = unpack(ROUTE_HEADER, message.payload)
     if prefix_length != 0 or table != MAIN:
         return None
     attributes = route_attributes(message)

@@ -58,7 +58,7 @@ def from_stdin() -> Iterable[bytes]:
     if not sys.stdin.isatty():
         return sys.stdin.buffer
     print("Paste the invitation, then press Enter:", file=sys.stderr)
-    return takewhile(bytes.strip, sys.stdin.buffer)
+    return takewhile(bytes.strip, sys.stdin.buffer)  # a blank line strips to a false value
 
 
 def _starts(text: bytes) -> Iterable[int]:
@@ -72,6 +72,7 @@ def _starts(text: bytes) -> Iterable[int]:
 def _decode_invitation(text: bytes) -> Any:
     """Decode the invitation in the base32 text that follows a `MARK`."""
     head_length = _base32_length(HEAD)
+    # An incomplete header counts as empty, and is reported below.
     head = _from_base32(text[:head_length]) if len(text) >= head_length else b""
     payload_length = _base32_length(int.from_bytes(head[:4]))
     packed = text[head_length : head_length + payload_length]
@@ -93,4 +94,5 @@ def _to_base32(content: bytes) -> bytes:
 
 
 def _from_base32(letters: bytes) -> bytes:
+    """Decode base32 whose padding to a multiple of eight characters has been removed."""
     return base64.b32decode(letters.upper() + b"=" * (-len(letters) % 8))

@@ -35,12 +35,12 @@ def add(subparsers: Any) -> None:
     add_server(parser, known=True)
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--force", action="store_true", help="commit even if the checks object")
-    parser.set_defaults(run=run, dry_run=False, json=False)
+    parser.set_defaults(run=run, dry_run=False, json=False)  # `propose` reads these options
 
 
 def run(args: argparse.Namespace) -> int:
     path = control_socket(args)
-    answer = client.request(path, "config")
+    answer = client.request(path, "config")  # "revision" is 0 until the first one is committed
     file = copy.deepcopy(answer["file"])
     problem = None
     if args.ip is not None:
@@ -77,7 +77,10 @@ def run(args: argparse.Namespace) -> int:
 def _minimal_settings(
     id: str, file: dict[str, Any], witness: dict[str, Any] | None
 ) -> dict[str, Any]:
-    """Return the minimal configuration with which a new node can contact its peers."""
+    """Return the minimal configuration with which a new node can contact its peers.
+
+    :param witness: that part of this node's status; a witness is node-local, so `file` lacks it.
+    """
     servers = file["servers"]
     peers = [name for name in servers if name != id]
     addresses = {
@@ -90,5 +93,6 @@ def _minimal_settings(
         "servers": addresses,
     }
     if witness is not None:
+        # The status has an entry in "answered" for each address, even one that never has.
         settings["witness"] = {"ping": [*witness["answered"]]}
     return settings

@@ -40,6 +40,7 @@ def add(subparsers: Any) -> None:
         metavar="FILE",
         help=f"file to write (default: {paths.SYSTEM_FILE})",
     )
+    # Accepted only so that `run` can explain why the invitation must not be an argument.
     parser.add_argument("line", nargs="*", help=argparse.SUPPRESS)
     parser.set_defaults(run=run)
 
@@ -86,8 +87,11 @@ def _set_aside_stale_state(path: Path, settings: dict[str, Any]) -> None:
 
     try:
         state_file = load(path, id=settings["id"], environ=os.environ).state_dir / AGREEMENT
-        state = read(state_file.read_bytes(), str)
-        if state.number and key_file.listed(settings["key"])[0] not in decode(state.document).keys:
+        state = read(state_file.read_bytes(), fresh=str)  # `fresh` is unused, as the file exists
+        if not state.number:
+            return  # it has no revision, and so no key
+        invited_key = key_file.listed(settings["key"])[0]
+        if invited_key not in decode(state.document).keys:
             backup = state_file.with_suffix(".former")
             state_file.replace(backup)
             print(f"{state_file} has an outdated key; moved it to {backup}.")

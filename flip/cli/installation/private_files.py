@@ -72,7 +72,7 @@ def create(files: Mapping[Path, str]) -> None:
                 file.write(text)
                 file.flush()
                 os.fsync(descriptor)
-        undo.pop_all()
+        undo.pop_all()  # all files are complete, so keep them
 
 
 def replace(path: Path, content: bytes, reader: Account | None) -> None:
@@ -87,13 +87,13 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
         existing = path.stat()
         owner = existing.st_uid
         group = existing.st_gid
-        mode = stat.S_IMODE(existing.st_mode) & 0o660
+        mode = stat.S_IMODE(existing.st_mode) & 0o660  # at most rw for the owner and the group
     except FileNotFoundError:
         owner = os.geteuid()
         service = service_group()
         group = -1 if service is None else service  # -1 leaves the group as it is
         mode = 0o600 if service is None else FILE_MODE
-    if reader is not None and reader.user not in (0, owner):
+    if reader is not None and reader.user not in (0, owner):  # root and the owner can read it
         group = reader.group
         mode = FILE_MODE
     descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
@@ -108,7 +108,7 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
     except BaseException:
         os.unlink(temporary)
         raise
-    directory = os.open(path.parent, os.O_RDONLY)
+    directory = os.open(path.parent, os.O_RDONLY)  # syncing it makes the rename durable
     try:
         os.fsync(directory)
     finally:

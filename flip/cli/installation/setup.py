@@ -38,7 +38,8 @@ SHARED_PLACEHOLDER = "/opt/flip/share/flip/"  # and that of the manual
 STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
 HOMES = ("/home", "/root")  # hidden from the service by its sandbox
 REMEDY = "Install flip in a virtual environment such as /opt/flip, with umask 022."
-# Scripts for a new interpreter. The first loads what a start loads, which also fills the caches.
+# Scripts for a new interpreter. `LOAD` imports what a start imports, which also writes Twisted's
+# plugin cache (dropin.cache). The other two include it.
 LOAD = """
 from twisted.scripts.twistd import ServerOptions
 ServerOptions().parseOptions(["--nodaemon", "flip"])
@@ -109,16 +110,18 @@ def _install(root: Path, *, force: bool) -> None:
             " installation, which needs no setup, or remove the package."
         )
     command = Path(sysconfig.get_path("scripts"), "flip")
-    if root == ROOT:
+    if root == ROOT:  # the service will run on this host, which is not known with --root
         check_usable(command)
     units = {root / UNIT_DIRECTORY / name: _unit(name, command.parent) for name in UNITS}
     link = root / LINK
     needs_link = link.resolve() != command.resolve()
+    # The files in the way that this command has not written, or that were modified since.
     foreign = [path for path in units if os.path.lexists(path) and not _is_unmodified(path)]
     if needs_link and os.path.lexists(link):
         foreign.append(link)
     _set_aside(foreign, force=force)
-    _share_configuration(root / CONFIGURATION, _create_account(root))
+    group = _create_account(root)
+    _share_configuration(root / CONFIGURATION, group)
     for path, text in units.items():
         _write_unit(path, text)
     if needs_link:
@@ -127,7 +130,7 @@ def _install(root: Path, *, force: bool) -> None:
         print(f"Linked {link} to {command}.")
     if root == ROOT:
         _activate()
-    if problem := upgrade(root):
+    if problem := upgrade(root):  # updates what an earlier `flip allow` has installed
         raise SetupFailed(problem)
 
 
@@ -188,6 +191,7 @@ def _unit(name: str, programs: Path) -> str:
         raise SetupFailed(
             f"{programs} has characters that are special in a unit; install elsewhere."
         )
+    # The distributed units are in a source checkout, or else among the installed data files.
     checkout = Path(flip.__file__).parent.parent
     base = checkout if (checkout / "setup.py").exists() else _shared_files()
     text = (base / "etc" / name).read_text(encoding="utf-8").replace(PLACEHOLDER, f"{programs}/")
@@ -200,6 +204,7 @@ def _shared_files() -> Path:
 
 
 def _stamp(text: str) -> str:
+    """Return the first line of a unit whose remaining text is `text`."""
     return f"{STAMP}{sha256(text.encode()).hexdigest()[:16]}\n"
 
 

@@ -34,7 +34,7 @@ class NodeCommand(NamedTuple):
 
     :ivar done: the success message; a format string that may refer to the arguments and `scope`.
     :ivar arguments: adds the command's own arguments to its parser.
-    :ivar lasts: whether the response says if the change was persisted.
+    :ivar lasts: whether the change should survive a restart; the response is False if it may not.
     :ivar formatter: formats the response for printing; replaces `done`.
     :ivar timeout: request timeout in seconds.
     :ivar examples: command lines for the help.
@@ -198,7 +198,7 @@ def add(subparsers: Any) -> None:
 
 def run(name: str, args: argparse.Namespace) -> int:
     command = ORDERS[name]
-    given = vars(args)
+    given = vars(args)  # a dict, because each command has only some of the options
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
     path = control_socket(args)
     answer = client.request(path, name, timeout=command.timeout, **arguments)

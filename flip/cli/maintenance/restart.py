@@ -53,7 +53,7 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     socket = control_socket(args)
     was_ready = client.request(socket, "status")["settled"]
-    lineage = Lineage(listener(socket))
+    lineage = Lineage(listener(socket))  # the node's process, to notice if it exits for good
     try:
         answer = client.request(socket, "restart", timeout=PREPARING)
     except RequestRefused as error:
@@ -73,7 +73,9 @@ def run(args: argparse.Namespace) -> int:
     # The new process may listen on a different socket.
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
     if answer["handover"] is not None:
-        lineage = Lineage(None)  # nothing is left to adopt, so a supervisor can complete it
+        # Stop watching the process: nothing is left to adopt, so it may exit, and be started
+        # again by a supervisor.
+        lineage = Lineage(None)
     try:
         status = _await_next_run(sockets, answer["boot"], lineage, ready=was_ready)
     except ProcessLookupError:
@@ -101,7 +103,7 @@ def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:
     print(f"{status['id']} was restarted, and runs flip {status['version']}.")
     if _is_removed(status):
         print("It was removed from the cluster; see 'flip status'.")
-    elif answer.get("in_touch") is False:
+    elif answer.get("in_touch") is False:  # an older node does not report its quorum
         print("It had no quorum before the restart; see 'flip status'.")
     return 0
 
@@ -113,6 +115,11 @@ def _fail(problem: str) -> int:
 
 def _is_removed(status: Any) -> bool:
     return any(alarm["code"] == AlarmCode.NODE_REMOVED for alarm in status.get("active_alarms", ()))
+
+
+def _has_finished_starting(status: Any) -> bool:
+    """Return whether a new run is active, or never will be because the node was removed."""
+    return status["status"] == "active" or _is_removed(status)
 
 
 def _status(sockets: list[Path]) -> Any:
@@ -145,15 +152,14 @@ def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: 
         if had_ended and has_ended:
             raise ProcessLookupError
         if status is not None and status["boot"] == boot:  # still the old run
-            if awaited := status.get("awaited"):
+            if awaited := status.get("awaited"):  # hooks that it waits for; they extend the wait
                 deadline = now + RETURNING
                 if awaited != last_printed:
                     print(f"Waiting for {'; '.join(awaited)}.", flush=True)
                 last_printed = awaited
             status = None
-        complete = status is not None and (
-            not ready or status["status"] == "active" or _is_removed(status)
-        )
-        if complete or now >= deadline:
+        if now >= deadline:
+            return status
+        if status is not None and (not ready or _has_finished_starting(status)):
             return status
         time.sleep(POLL)
