@@ -33,6 +33,7 @@ __all__ = [
     "load_cluster",
     "schema",
 ]
+# The submodule that defines each public name.
 _MODULES = dict.fromkeys(__all__, "values") | {
     "load": "loading",
     "load_cluster": "loading",
@@ -51,7 +52,8 @@ class _LazyPackage(ModuleType):
             if error.name != path:
                 raise
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}") from None
-        return vars(self).setdefault(name, getattr(module, name) if name in _MODULES else module)
+        value = getattr(module, name) if name in _MODULES else module
+        return vars(self).setdefault(name, value)  # later lookups no longer come here
 
     def __setattr__(self, name: str, value: object) -> None:
         # Importing the module `schema` must not hide the function of that name.

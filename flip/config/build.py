@@ -74,7 +74,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         joining="cluster" not in parts.top,
         log_format=value("log_format"),
         watchdog_device=value("watchdog_device"),
-        key_file=key_path and key_file.location(key_path, file.parent),
+        key_file=key_file.location(key_path, file.parent) if key_path else None,
     )
 
 
@@ -161,13 +161,17 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         common_config=per_server.merged(parts, name).values,
         order=tuple(system.get("order", ())),
         units=tuple(system.get("units", ())),
-        fence=system.get("fence"),
+        fence=system.get("fence"),  # the watchdog device; unrelated to `System.fenced`
         verify_check=verify_check,
     )
 
 
 def seen_by(config: Config, id: str) -> Config:
-    """Return a configuration with the ID and the `config` overrides of a different server."""
+    """Return a configuration with the ID and the `config` overrides of a different server.
+
+    Forecasts and simulations use this to avoid loading the file again. Paths and other local
+    settings stay as they are. If `id` is not one of the servers, so do the overrides.
+    """
     viewer = config.servers.get(id, config.me)
     if not any(server.config or server.system_config for server in (config.me, viewer)):
         return replace(config, id=id)
@@ -179,6 +183,8 @@ def _overridden(system: System, server: Server) -> System:
     """Return a system as it is on `server`, with that server's `config` overrides."""
     overrides = server.overrides(system.name) if system.name in server.systems else {}
     config = {**system.common_config, **overrides}
+    # Data points and routes depend on `config`, so parse them again. The parsers take JSON, of
+    # which `addressing` reads only these two settings.
     data = [points.as_written(system.special.get(datum, datum)) for datum in system.data]
     addressing = address_provider.addressing({"provider": system.provider, "data": data}, config)
     return replace(
@@ -195,7 +201,8 @@ def with_revision(
     """Return `config` as a committed revision, which takes precedence over any file.
 
     :param homes: the default owner of each data point, by system.
-    :param fenced: the data points whose leases must not be granted yet, by system.
+    :param fenced: the data points whose leases must not be granted yet, by system. This is
+        unrelated to the setting `fence`.
     """
     systems = {
         name: replace(system, homes=homes.get(name, {}), fenced=fenced.get(name, frozenset()))

@@ -8,6 +8,7 @@ from typing import Any
 
 from flip.config.values import Program
 
+# The canonical system type, by each spelling that a file may use.
 TYPES = {
     "shard": "shard",
     "sharded": "shard",
@@ -22,7 +23,7 @@ MAX_VOTERS = 15  # every lease renewal sends a message to each voter
 EXCLUSIVE_HOOK_TIMEOUT = 1000  # milliseconds; the lease and the failover time both include two
 GUARD_DELAY = 300  # milliseconds by which the guard may be late; see `flip.guard.interface`
 
-REQUIRED = object()
+REQUIRED = object()  # as the default of a `Setting`: the file must set it
 
 # The description of a schema completes the sentence "expected ...".
 _WITHOUT_NUL = r"^[^\u0000]*$"
@@ -145,6 +146,7 @@ SCRIPT_USER = Setting(
     {
         "type": "string",
         "pattern": rf"^{_ACCOUNT}(:{_ACCOUNT})?$",
+        # "$" would also match before a final newline.
         "not": {"pattern": r"\n"},
         "description": 'a user name, or "user:group"',
     },

@@ -23,6 +23,7 @@ class HostAddress(NamedTuple):
     @property
     def is_link_local(self) -> bool:
         """True for an IPv6 link-local address, which is unique only within one link."""
+        # fe80::/10
         return len(self.packed) == 16 and self.packed[0] == 0xFE and self.packed[1] & 0xC0 == 0x80
 
 
@@ -36,10 +37,15 @@ def host(text: str) -> HostAddress | None:
         prefix = _prefix(text, length, 8 * len(packed)) if slash else None
     except (OSError, ValueError):
         return None
-    return HostAddress(packed[12:] if packed.startswith(_MAPPED) else packed, prefix)
+    return HostAddress(packed[len(_MAPPED) :] if packed.startswith(_MAPPED) else packed, prefix)
 
 
 def _prefix(text: str, length: str, longest: int) -> int:
+    """Return the prefix length of the address `text`, given as `length` after its slash.
+
+    :raises ValueError: it is invalid.
+    """
+    # The slice keeps `int` from converting a huge number.
     if length.isascii() and length.isdigit() and int(length[:9]) <= longest:
         return int(length)
     return ip_interface(text).network.prefixlen  # netmask notation
@@ -47,6 +53,7 @@ def _prefix(text: str, length: str, longest: int) -> int:
 
 def never_of_one(packed: bytes) -> str | None:
     """Return the reason why an address cannot be assigned to a host, or None if it can."""
+    # ff00::/8 or 224.0.0.0/4
     is_multicast = packed[0] == 0xFF if len(packed) == 16 else 224 <= packed[0] < 240
     if is_multicast:
         return "is a multicast address, which cannot be assigned to a host"

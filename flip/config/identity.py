@@ -58,7 +58,9 @@ def is_local(ip: str) -> bool:
             if family == socket.AF_INET:
                 probe.bind((ip, 0))
             probe.connect((ip, DISCARD))
-            return bool(probe.getsockname()[0] == probe.getpeername()[0])
+            source, *_ = probe.getsockname()
+            destination, *_ = probe.getpeername()
+            return bool(source == destination)
     except OSError:
         return False
 

@@ -20,7 +20,7 @@ COARSER = 8  # ratio between the steps of two adjacent levels
 
 def granularity(delay: float, hz: int) -> float:
     """Return the step to which the timer wheel rounds up a timer that is due in `delay`."""
-    step = 1
+    step = 1  # in ticks
     while delay * hz >= SLOTS * step:
         step *= COARSER
     return step / hz
@@ -31,16 +31,20 @@ def scan_delay(lifetime: float) -> float:
 
     The previous scan was either just before the end, or as early as the start of the lifetime.
     """
-    longest = min(math.floor(lifetime), PERIOD + 1) + ROUNDING + LATENCY
-    return max(
-        max(PAUSE + granularity(PAUSE, hz), ROUNDING + granularity(longest, hz))
-        for hz in TICK_RATES
-    )
+    # Lifetimes are whole seconds, and rounding can lengthen `PERIOD` by up to one.
+    longest_timer = min(math.floor(lifetime), PERIOD + 1) + ROUNDING + LATENCY
+    after_recent_scan = max(PAUSE + granularity(PAUSE, hz) for hz in TICK_RATES)
+    after_early_scan = max(ROUNDING + granularity(longest_timer, hz) for hz in TICK_RATES)
+    return max(after_recent_scan, after_early_scan)
 
 
 def lateness(lifetime: float) -> float:
-    """Return how long an address can outlive a lifetime of at most this length, in tenths."""
-    return math.ceil(round((scan_delay(lifetime) + LATENCY) * 10, 6)) / 10
+    """Return the seconds by which an address can outlive a lifetime of at most this length.
+
+    The result is rounded up to a tenth of a second.
+    """
+    tenths = (scan_delay(lifetime) + LATENCY) * 10
+    return math.ceil(round(tenths, 6)) / 10  # `round` keeps a float error from adding a tenth
 
 
 LATENESS = lateness(1)  # the least, which holds for short lifetimes

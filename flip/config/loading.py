@@ -157,9 +157,10 @@ def from_document(
     :raises ConfigError: as with `load`.
     """
     value = document.value
-    errors = [*document.faults, *faults(value)]
+    errors = [*document.faults, *faults(value)]  # the parser's and the schema's
     parts = usable(value, errors)
     me = _own_id(parts, id, environ, errors)
+    # The order matters only for two errors in one value; `_problems` reports the first.
     for module in (
         rules,
         per_server,
@@ -182,7 +183,11 @@ def from_document(
     config = build.config(parts, me, file, paths)
     interfaces = [name for _, name in socket.if_nameindex()]
     host = Host(
-        interfaces, document.mode, sys.getfilesystemencoding(), _mounts(), _promoting(interfaces)
+        interfaces=interfaces,
+        mode=document.mode,
+        encoding=sys.getfilesystemencoding(),
+        mounts=_mounts(),
+        promoting=_promoting(interfaces),
     )
     return dataclasses.replace(config, warnings=warnings(config, host))
 
@@ -250,7 +255,10 @@ def _own_id(
     environ: Mapping[str, str],
     faults: list[ValidationIssue],
 ) -> str | None:
-    """Return this node's ID from --id, FLIP_ID, the file or the host; None if there is none."""
+    """Return this node's ID from --id, FLIP_ID, the file or the host; None if there is none.
+
+    :param faults: receives the error if the ID is unknown or cannot be determined.
+    """
     servers = parts.servers
     for candidate, source in (
         (id, "--id"),
@@ -261,7 +269,7 @@ def _own_id(
             continue
         if candidate in servers:
             return candidate
-        if servers:
+        if servers:  # otherwise the schema has reported that they are missing
             hint = suggestion(candidate, servers)
             message = f"unknown server {shown(candidate)} (from {source}){hint}"
             faults.append(ValidationIssue(("id",), message))

@@ -15,6 +15,7 @@ JsonPath = tuple[str | int, ...]
 
 LONGEST = 60  # maximum characters of a value in a message
 
+_LONGEST_ESCAPED = 4 * LONGEST  # the same after escaping, which lengthens it
 MOST_NAMES = 20  # maximum names listed in a message
 MOST_GUESSES = 20  # maximum unknown names that get a spelling suggestion
 
@@ -59,7 +60,7 @@ def shown(value: Any) -> str:
     if isinstance(value, str) and len(value) > LONGEST:
         value = value[:LONGEST] + "..."
     text = printable(json.dumps(value, ensure_ascii=False))
-    return text if len(text) <= 4 * LONGEST else text[: 4 * LONGEST] + "..."
+    return text if len(text) <= _LONGEST_ESCAPED else text[:_LONGEST_ESCAPED] + "..."
 
 
 def printable(text: str) -> str:

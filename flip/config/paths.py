@@ -43,14 +43,14 @@ class Paths:
         """
         self.faults: list[ValidationIssue] = []
         self._settings = settings
-        self._id = id or "ID"
+        self._id = id or "ID"  # a placeholder, so that the paths can still be validated
         self._base = base
         self._environ = environ
         self._user = user
         self.hook_dir = self._explicit("hook_dir")
         self.state_dir = self._explicit("state_dir") or self._state_dir()
         self.control = self._explicit("control") or self._control()
-        if self._can_be_written() and needs_socket:
+        if self._check_encoding() and needs_socket:
             self._check_length(self.control)
 
     def _explicit(self, name: str) -> Path | None:
@@ -77,8 +77,8 @@ class Paths:
         run = run_directory(self._environ, self._user)
         return run / f"{self._id}.sock" if run else self.state_dir / "control.sock"
 
-    def _can_be_written(self) -> bool:
-        """Return whether the locale can encode all paths ("köln" fails in ASCII)."""
+    def _check_encoding(self) -> bool:
+        """Add a fault and return False if the locale cannot encode a path, as "köln" in ASCII."""
         for name in ("hook_dir", "state_dir", "control"):
             path = getattr(self, name)
             try:
@@ -103,6 +103,7 @@ class Paths:
             self.faults.append(ValidationIssue(("control",), message))
 
     def _home(self, name: str) -> Path:
+        """Return the user's home directory; if there is none, add a fault for setting `name`."""
         home = _absolute(self._environ, "HOME")
         if home is not None:
             return home

@@ -54,6 +54,7 @@ SHORT_FORMS = (
     (r"^(an?|one of) ", ""),
 )
 
+# The title, the introduction and the settings of each table.
 SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ("Top-level settings", "", TOP),
     (

@@ -33,7 +33,7 @@ def resource_of(member: str) -> str:
 
 def unit_resource(unit: str, datum: str) -> str:
     """Return the identity of a data point's unit, which no member can have."""
-    return f"\0{instance(unit, datum)}"
+    return f"\0{instance(unit, datum)}"  # validation rejects NUL in a member
 
 
 def slots(system: System) -> Iterator[ResourceSlot]:
@@ -52,7 +52,8 @@ def linked_resource(member: str, config: Mapping[str, Any]) -> str:
 
     The rules that make a node wait must use `resource_of`: hosts may name one link differently.
     """
-    address = host(member) if member[:2].lower() == "fe" else None
+    may_be_link_local = member[:2].lower() == "fe"  # fe80::/10; saves parsing all the others
+    address = host(member) if may_be_link_local else None
     local = address is not None and address.is_link_local
     return resource_of(member) + (f"%{config.get('interface')}" if local else "")
 
@@ -91,8 +92,9 @@ def resources_by_system(systems: Mapping[str, System]) -> dict[str, tuple[str, .
 def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
     """Return, for each system after a change, the former systems whose history it continues.
 
-    A system continues itself, unless it is new or has passed its resources on. Then it continues
-    the systems from which it takes resources, as after a rename, a split or a merger.
+    A system continues itself, unless it is new, or has exchanged all its resources: it has lost
+    every one, at least one to a different system, and takes some from others. Then it continues the
+    systems from which it takes resources, as after a rename, a split or a merger.
     """
     lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
     by_system = {}

@@ -93,12 +93,12 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
         yield from _missing(path, value, needed, schema["properties"])
     elif error.validator == "anyOf" and (form := _form(value, schema)) is not None:
         for inner in error.context or ():
-            if inner.schema_path[0] == form:
+            if inner.schema_path[0] == form:  # the errors of the other forms would only confuse
                 yield from _faults(inner)
     elif error.validator == "uniqueItems":
         yield from _repeated(path, value)
     else:
-        found = _found(path, value)
+        found = _shown_safely(path, value)
         yield ValidationIssue(path, f"expected {schema['description']}, not {found}")
 
 
@@ -130,6 +130,7 @@ def _form(value: Any, schema: Any) -> int | None:
 
 def _hint(name: str, known: Any) -> str:
     """Return a hint for an unknown setting: a close match here, or the section it belongs in."""
+    # Only a very close match is likelier than a setting in the wrong section.
     if closest(name, known, similarity=0.85) is None:
         for section, settings in _SECTIONS:
             if any(setting.name == name for setting in settings):
@@ -143,11 +144,11 @@ def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:
     for at, item in enumerate(value):
         if isinstance(item, str) and first.setdefault(item, at) != at:
             before = place((*path, first[item]))
-            message = f"{_found(path, item)} is already listed at {before}"
+            message = f"{_shown_safely(path, item)} is already listed at {before}"
             yield ValidationIssue((*path, at), message)
 
 
-def _found(path: JsonPath, value: Any) -> str:
+def _shown_safely(path: JsonPath, value: Any) -> str:
     """Format a value for an error message, or only describe it if it may be secret."""
     # A check's URL may hold a token, also if it is malformed or in the wrong setting.
     may_be_url = "check" in path and isinstance(value, str) and any(char in value for char in "/?@")

@@ -1,6 +1,9 @@
 """Declarations of the top-level and server settings: name, default, schema and explanation.
 
 Both the JSON schema and docs/reference/configuration.md are generated from these declarations.
+
+The arguments of a `Setting` are the name, the schema, the default, the text for the reference and,
+optionally, the default as the reference shows it.
 """
 
 from __future__ import annotations
@@ -131,6 +134,7 @@ TOP = (
     ),
     Setting(
         "config_version",
+        # Up to 2**53, every JSON parser represents integers exactly.
         whole(0, 2**53),
         0,
         "Ranks the files while nodes run different ones: the nodes with the highest version"
@@ -214,13 +218,13 @@ TOP = (
     ),
     Setting(
         "servers",
-        {},
+        {},  # `schema` fills this in
         REQUIRED,
         "The [nodes](#servers).",
     ),
     Setting(
         "cluster",
-        {},
+        {},  # `schema` fills this in
         None,
         "The [systems](#cluster): what the cluster keeps available. A file that is only used to"
         " join a running cluster omits it.",

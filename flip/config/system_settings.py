@@ -1,4 +1,8 @@
-"""Declarations of the settings of a system and of a data point."""
+"""Declarations of the settings of a system and of a data point.
+
+The arguments of a `Setting` are the name, the schema, the default (None if it is computed or there
+is none), the text for the reference and, optionally, the default as the reference shows it.
+"""
 
 from __future__ import annotations
 

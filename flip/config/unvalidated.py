@@ -40,11 +40,13 @@ def locate(
     :param needs_socket: see `Paths`.
     """
     value = document.value
+    # The same precedence as in `flip.config.loading._own_id`.
     me = id or environ.get("FLIP_ID") or value.get("id")
     if me is None:
         with suppress(UnidentifiedHost):
             me = identify(servers_of(value))
     settings = {name: value[name] for name in ("state_dir", "control") if name in value}
+    # The ID becomes a part of the paths.
     if not all(_is_path(text) for text in (me, *settings.values())):
         return None
     user = os.geteuid() if user is None else user

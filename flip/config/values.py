@@ -143,6 +143,7 @@ class Check:
         says that it is a standby. Any other failure is then no answer.
     :ivar timeout_penalty: the amount by which timeouts demote the node; None if they count like
         any other failure.
+    :ivar arguments: those of a run check's program; None unless it is written as a list.
     """
 
     kind: str
@@ -196,8 +197,8 @@ class Check:
     @property
     def unscheduled(self) -> Check:
         """The check without the settings that say when it probes, and how its results count."""
-        once = replace(self, interval=0, rise=0, fall=0, penalty=0, timeout_penalty=None)
-        return replace(once, rise_after=0, fall_after=0, rise_on_start=False)
+        unpolled = replace(self, interval=0, rise=0, fall=0, penalty=0, timeout_penalty=None)
+        return replace(unpolled, rise_after=0, fall_after=0, rise_on_start=False)
 
     @property
     def title(self) -> str:
@@ -343,6 +344,7 @@ class System:
     :ivar addressing: the settings of the address provider.
     :ivar homes: the default owner of each data point, if the committed revision records them.
     :ivar fenced: the data points that voters must not grant yet; see `flip.consensus.successors`.
+        This is unrelated to `fence` and to `Config.fenced_leases`.
     """
 
     name: str
@@ -419,7 +421,9 @@ class System:
     @property
     def checks(self) -> tuple[Check, ...]:
         """The system's health checks, in configuration order."""
-        return (self.check,) if isinstance(self.check, Check) else self.check or ()
+        if isinstance(self.check, Check):
+            return (self.check,)
+        return self.check or ()
 
     @property
     def probed(self) -> tuple[Check, ...]:
@@ -466,6 +470,7 @@ class Config:
     :ivar joining: whether this is a join file, with only enough to fetch the rest from peers.
     :ivar digest: an 8-byte hash of the settings that determine placement. Nodes with the same
         digest and the same membership view compute the same placement.
+    :ivar failbacks: the waits for failback that `flip move` has ended; see `fails_back`.
     """
 
     id: str
@@ -498,7 +503,10 @@ class Config:
     failbacks: tuple[ManualFailback, ...] = ()
 
     def fails_back(self, system: str, node: str, incarnation: int, active: int) -> bool:
-        """Return whether a node's wait ends when this replaces its `active` revision."""
+        """Return whether activating this configuration ends a node's wait for failback.
+
+        :param active: the revision that the node has run so far; its failbacks have been applied.
+        """
         return any(
             (failback.system, failback.node, failback.incarnation) == (system, node, incarnation)
             and failback.revision > active

@@ -15,6 +15,7 @@ from flip.config.sections import per_server, routes
 from flip.config.sections.address_settings import CONFIG
 from flip.config.validation.partial import PartialDocument, Section, listed
 
+# What `Generation.FIRST` accepts in each kind of section. `POINT` has not changed since.
 PROGRAMS = ("alive", "down", "verify", "notify")
 SERVER = {"ip", "port", "systems", "system", "priority", "weight"}
 SYSTEM = {
@@ -28,6 +29,7 @@ ADDRESSES = {
     "interface", "prefix", "label", "kernel_lease", "wait_for_lease", "shared_lease", "announce",
     "on_conflict", "reset_connections", "routes", "rules",
 }  # fmt: skip
+# An entry of `keepalived_notify`, as `Generation.RESTARTS` has introduced it.
 NOTIFY_ENTRY = frozenset({
     "name", "type", "priority", "servers", "notify_master", "notify_backup", "notify_fault",
     "notify_stop", "notify",
@@ -92,8 +94,8 @@ CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalt
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {
-    Generation.SERVICES: _SERVICES,  # f0a11edb
-    Generation.RESTARTS: _RESTARTS,  # 7c2254b
+    Generation.SERVICES: _SERVICES,  # released at commit f0a11edb
+    Generation.RESTARTS: _RESTARTS,  # released at commit 7c2254b
     Generation.FIRST: _FIRST,
 }
 

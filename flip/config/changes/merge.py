@@ -22,7 +22,7 @@ LONGEST = 200  # characters of a value in a report
 class MergeConflict(NamedTuple):
     """A value that the file and the cluster have changed in different ways.
 
-    :ivar undone: the revision that gave up the file's value, if the cluster once had it.
+    :ivar undone: the revision that gave up the file's value, if the cluster once had it; else 0.
     """
 
     path: JsonPath
@@ -66,6 +66,7 @@ def merge(base: Values, edited: Values, committed: Values) -> Merged:
 def _merge(
     path: JsonPath, base: Any, ours: Any, theirs: Any, conflicts: list[MergeConflict]
 ) -> Any:
+    """Return the merged value at a path, and append to `conflicts`. Any value may be `ABSENT`."""
     if _same(ours, base) or _same(ours, theirs):
         return theirs
     if _same(theirs, base):
@@ -113,7 +114,10 @@ def _merge_lists(
 
 
 def _reordered(order: list[str], base: Values, ours: Values, theirs: Values) -> list[str]:
-    """Apply the file's order to the names that all three versions have, if it has changed."""
+    """Apply the file's order to the names that all three versions have, if it has changed.
+
+    Those names are permuted among their positions in `order`; all others stay where they are.
+    """
     common = [name for name in ours if name in base and name in theirs]
     in_common = set(common)
     if common == [name for name in base if name in in_common]:

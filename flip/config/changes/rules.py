@@ -31,6 +31,7 @@ def obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
     yield from own_obstacles(before, after)
     yield from _keys(before, after)
     quorums = before.quorum, after.quorum
+    # If both sides of a partition can have quorum already, there is no guarantee to preserve.
     if not before.two_sided and not _intersect(quorums, before.servers, after.servers):
         yield ValidationIssue(
             ("servers",), _split_message(quorums, before.servers, after.servers, "server")
@@ -89,6 +90,7 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
 
     :param leaving: the servers whose own settings are left out.
     """
+    # Servers and systems are compared below. A revision's `config_version` is computed.
     skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
     lines = _settings((), before, after, skipped)
     lines += _name_changes("servers", before.servers, after.servers)
@@ -104,6 +106,7 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
             place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
         )
         hooks = {"alive", "down"} if old.units or new.units else set()  # `units` stands for them
+        # `config` has this node's overrides, so `common_config` is compared in its place.
         lines += _settings(path, old, new, {"name", "data", "config", "special", *hooks})
         if _options(old) != _options(new):
             lines.append(f"{place((*path, 'data'))}: changed")
@@ -114,7 +117,7 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
 
 def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]:
     """List the differences between two valid files, without values, which may be secret."""
-    if not path:
+    if not path:  # the outermost call
         before = canonical(before)
         after = canonical(after)
     lines = []
@@ -160,7 +163,7 @@ def _split_message(
     former, new = quorums
     changed = len(set(before) ^ set(after))
     remedy = f"add or remove one {noun} at a time, and apply each step on all nodes"
-    if noun == "server" and changed < 2:
+    if noun == "server" and changed < 2:  # the step is small, so the quorum is too low
         remedy = f"set quorum to at least {len(after) // 2 + 1}, or omit it to use a majority"
     return (
         f"{former} of the old {noun}s and {new} of the new {noun}s could form separate quorums"

@@ -37,6 +37,7 @@ def restricted(file: Mapping[str, Any], servers: Container[str]) -> dict[str, An
 @cache
 def _for_file() -> Restrict:
     top = schema()
+    # These two use `ID` as well, but `restricted` leaves them alone.
     del top["properties"]["id"], top["properties"]["servers"]["propertyNames"]
     restrict = _compile(top)
     assert restrict is not None
@@ -62,6 +63,7 @@ def _compile(form: Schema | bool) -> Restrict | None:
 def _steps(form: Schema) -> Iterator[Restrict]:
     """Yield a function for each part of a schema that can name servers."""
     yield from filter(None, map(_compile, form.get("anyOf", ())))
+    # True is the schema that allows any value.
     if for_item := _compile(form.get("items", True)):
         yield lambda value, servers: _list(form, for_item, value, servers)
     by_property = {name: _compile(inner) for name, inner in form.get("properties", {}).items()}
@@ -71,6 +73,7 @@ def _steps(form: Schema) -> Iterator[Restrict]:
 
 
 def _list(form: Schema, for_item: Restrict, value: Any, servers: Container[str]) -> Any:
+    """Restrict each item of a list. A value of a different form of an "anyOf" is unchanged."""
     if not isinstance(value, list) or not value:
         return value
     remainders = (for_item(written, servers) for written in value)
@@ -89,6 +92,10 @@ def _object(
     value: Any,
     servers: Container[str],
 ) -> Any:
+    """Restrict the keys and values of an object. Any other value is unchanged.
+
+    :param by_property: the functions for the declared keys; `for_others` is that for the rest.
+    """
     if not isinstance(value, Mapping):
         return value
     kept = {}

@@ -2,6 +2,9 @@
 
 Values are those that `flip.config.changes.merge` merges: a setting, a server, a data point, the
 order of a list, or the absence of any of these.
+
+They may be secret, so only their digests are stored. Each revision records those that it has
+`given_up`, and `restored` compares a reloaded file with them.
 """
 
 from __future__ import annotations
@@ -42,9 +45,9 @@ def restored(
 
     :param withdrawn: by digest, the revision that gave up a value.
     """
-    for path, edited, current, digests in _replacements(
-        (), canonical(wanted), canonical(committed)
-    ):
+    # `wanted` is the old side, because the question is whether its values were given up.
+    replacements = _replacements((), old=canonical(wanted), new=canonical(committed))
+    for path, edited, current, digests in replacements:
         if all(digest in withdrawn for digest in digests):
             yield MergeConflict(path, edited, current, max(withdrawn[digest] for digest in digests))
 
@@ -72,6 +75,7 @@ def _reordering(path: JsonPath, old: Values, new: Values) -> Iterator[Replacemen
 
 
 def _digests(path: JsonPath, value: Any) -> Iterator[str]:
+    """Yield the digest of a value; for an object or a list of names, also those of its parts."""
     if is_name_list(path) and isinstance(value, list):
         value = by_name(value)
     if isinstance(value, dict):

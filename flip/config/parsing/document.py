@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 MAX_SIZE = 64 * 1024 * 1024  # bytes
 MAX_DEPTH = 64  # nesting levels of lists and objects
+_MAX_DIGITS = 400  # of an integer; more than the largest float has
 TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep"
 HALF = "contains an unpaired surrogate, which is not valid Unicode"
 
@@ -93,6 +94,7 @@ def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
 
 def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
     """Return the parsed value and the duplicate keys of each object, indexed by its `id()`."""
+    # Keeps the objects themselves, so that none is freed and its `id()` reused while parsing.
     repeated: list[tuple[dict[str, Any], list[str]]] = []
 
     def build(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -104,7 +106,7 @@ def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
 
     try:
         value = json.loads(
-            text, object_pairs_hook=build, parse_constant=_refuse_constant, parse_int=_integer
+            text, object_pairs_hook=build, parse_constant=_mark_constant, parse_int=_integer
         )
     except RecursionError:
         _fail(TOO_DEEP)
@@ -127,14 +129,14 @@ class _Constant(float):
     """A NaN or Infinity literal, which JSON does not allow."""
 
 
-def _refuse_constant(name: str) -> float:
+def _mark_constant(name: str) -> float:
     """Parse NaN or Infinity into a marked value, which `_inner_faults` reports."""
     return _Constant(name.replace("Infinity", "inf"))
 
 
 def _integer(digits: str) -> int | float:
     # Python refuses to convert thousands of digits; no setting is that large.
-    return int(digits) if len(digits) <= 400 else math.inf
+    return int(digits) if len(digits) <= _MAX_DIGITS else math.inf
 
 
 def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[ValidationIssue]:

@@ -61,17 +61,41 @@ def _raise_decode_error(content: bytes, encoding: str, error: UnicodeDecodeError
     if encoding in ("utf-16", "utf-32"):  # detected from the byte order mark
         reason = f"invalid {encoding.upper()} at byte {error.start + 1}"
         raise UndecodableFile(f"{reason}; {_REMEDY}") from None
+    # Without a byte order mark, only NUL bytes make `json.detect_encoding` guess UTF-16 or UTF-32.
     raise UndecodableFile(
         f"not a text file: byte {content.index(0) + 1} is NUL; restore the file"
     ) from None
 
 
-# In both patterns, group 1 is the text to keep and group 2 is the comment or comma after it.
+# Both patterns first skip the text to keep, so that they never match inside a string.
 _COMMENT = re.compile(
-    rf'((?>(?:[^"/#]++|{TEXT}|/(?![/*]))*))'
-    r"((?://|\#)[^\n]*+|/\*(?>(?:[^*]++|\*(?!/))*)(?:\*/|(?P<endless>)))?"
+    rf"""
+    (?P<kept>(?>(?:
+        [^"/\#]++
+        | {TEXT}
+        | /(?![/*])                     # a slash that begins no comment
+    )*))
+    (?P<comment>
+        (?://|\#)[^\n]*+                # to the end of the line
+        | /\*(?>(?:[^*]++|\*(?!/))*)    # a block comment,
+          (?:\*/|(?P<endless>))         # which may lack its end
+    )?
+    """,
+    re.VERBOSE,
 )
-_COMMA = re.compile(rf'((?>(?:[^",\[{{:]++|{TEXT}|[\[{{:,]\s*+,|[\[{{:]|,(?!\s*+[\]}}]))*))(,)?')
+_COMMA = re.compile(
+    rf"""
+    (?P<kept>(?>(?:
+        [^",\[{{:]++
+        | {TEXT}
+        | [\[{{:,]\s*+,                 # a comma that follows no item
+        | [\[{{:]
+        | ,(?!\s*+[\]}}])               # a comma that no closing bracket follows
+    )*))
+    (?P<trailing_comma>,)?
+    """,
+    re.VERBOSE,
+)
 _NOT_NEWLINE = re.compile(r"[^\n]")
 
 
@@ -84,7 +108,7 @@ def plain(text: str) -> str:
 
 
 def _without_comment(match: re.Match[str]) -> str:
-    before, comment = match.group(1, 2)
+    before, comment = match.group("kept", "comment")
     if not comment or match["endless"] is not None:
         return match.group()
     blanks = _NOT_NEWLINE.sub(" ", comment) if "\n" in comment else " " * len(comment)
@@ -92,4 +116,4 @@ def _without_comment(match: re.Match[str]) -> str:
 
 
 def _without_comma(match: re.Match[str]) -> str:
-    return match.group(1) + (" " if match.group(2) else "")
+    return match["kept"] + (" " if match["trailing_comma"] else "")

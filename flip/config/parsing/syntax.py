@@ -25,6 +25,7 @@ _SECRET = re.compile(
     r"""(\[[^\]]*\]?|"(?:[^"\\\n]|\\.)*"?|'[^'\n]*'?|[^\n]*)""",
     re.IGNORECASE,
 )
+# Skips strings and other text. Group 1 is the next bracket, or empty at the end.
 _BRACKET = re.compile(rf'(?>(?:[^"\[\]{{}}]++|{TEXT})*)([\[\]{{}}]|\Z)')
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?")
 _QUOTES = "\u00b4\u201a\u201e\u2032\u2033\u301d\u301e"  # in addition to Unicode's Pi and Pf
@@ -104,6 +105,7 @@ def problem(text: str, plain: str, error: JSONDecodeError) -> Problem:
 
 def _language(plain: str, position: int) -> str:
     """Return a hint, with the likely format, if the file does not even begin as JSON."""
+    # A section header of TOML or INI begins like a JSON list.
     if plain[:position].strip() not in ("", "["):
         return ""
     lines = plain.lstrip()[:_BEGINNING].splitlines()
@@ -119,8 +121,10 @@ def _cause(place: Position) -> str:
 
 def _quote_within(place: Position) -> Iterator[str]:
     """Detect a typographic quote that was meant to close a string."""
-    continued = place.touching == '"' and place.char.isalnum()
-    text = place.last if continued or not place.last.endswith('"') else ""
+    # Such a string runs on to the end of the line, or to the opening quote of the next string.
+    ended_by_next = place.touching == '"' and place.char.isalnum()
+    is_unclosed = not place.last.endswith('"')
+    text = place.last if ended_by_next or is_unclosed else ""
     if place.message.startswith("unterminated"):
         text = place.rest.partition("\n")[0]
     for char in filter(_is_quote, text[:_BEGINNING]):

@@ -77,7 +77,7 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         if path in parts.lost or (*path, "provider") in parts.lost:
             continue
         if "provider" in system:
-            yield from _faults(parts, name, path)
+            yield from _system_faults(parts, name, path)
         yield from _missing_hooks(parts, system, path)
 
 
@@ -104,23 +104,26 @@ def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for id, server in parts.servers.items():
         names = [name for name in listed(server) if "provider" in parts.systems.get(name, {})]
         for name in names:
-            for path, layer in per_server.overrides(parts, name, id):
+            layers = per_server.overrides(parts, name, id)
+            for path, layer in layers:
                 for key in filter(layer.__contains__, UNIFORM):
                     message = "must be the same on all servers; set it in the system's config"
                     yield ValidationIssue((*path, key), message)
-            path, layer = per_server.overrides(parts, name, id)[-1]
+            path, layer = layers[-1]  # `system_config`, which applies only to this system
             yield from _unknown_settings(layer, path, CONFIG)
         # Other names are parameters for programs, but a misspelled interface must not go unnoticed.
-        if names and names == listed(server):
+        all_have_provider = bool(names) and names == listed(server)
+        if all_have_provider:
             misspelled = [
                 key for key in server.get("config", ()) if closest(key, known, similarity=0.8)
             ]
             yield from _unknown_settings(misspelled, ("servers", id, "config"), CONFIG)
 
 
-def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
+def _system_faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
     """Yield the errors of a system with the provider, under each server's overrides."""
     system = parts.systems[name]
+    # Hooks may run a service beside the provider, but `ip_up` would add the same addresses.
     allows_hooks = has_service(system) and system.get("alive") != "ip_up"
     for setting in NEEDLESS:
         if setting in system and not allows_hooks:
@@ -129,7 +132,7 @@ def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[Valid
     yield from _unknown_settings(system.get("config", {}), (*path, "config"), CONFIG)
     reported: set[ValidationIssue] = set()
     for config, places, id in per_server.variants(parts, name):
-        for fault in _config(system, config, places, path):
+        for fault in _config_faults(system, config, places, path):
             if fault not in reported:
                 reported.add(fault)
                 needs_no_prefix = id is None or fault.path[0] == "servers"
@@ -137,15 +140,15 @@ def _faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[Valid
                 yield fault if needs_no_prefix else ValidationIssue(fault.path, message)
 
 
-def _config(
+def _config_faults(
     system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
 ) -> Iterator[ValidationIssue]:
     wrong = [*_invalid_values(config, places)]
     yield from wrong
     if not wrong:
-        yield from _lease(system, config, path)
+        yield from _lease_faults(system, config, path)
         yield from routes.faults(system, config, places)
-    yield from _data(system, config, places, path)
+    yield from _data_faults(system, config, places, path)
 
 
 def _unknown_settings(
@@ -173,7 +176,7 @@ def _invalid_values(
             yield ValidationIssue(path, f"expected {expected}, not {shown(value)}")
 
 
-def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+def _lease_faults(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     """Yield the errors in `kernel_lease`, `shared_lease` and `wait_for_lease`."""
     lease = config.get("kernel_lease", False)
     where = (*path, "config", "kernel_lease")
@@ -196,7 +199,7 @@ def _lease(system: Section, config: Section, path: JsonPath) -> Iterator[Validat
             yield ValidationIssue(where, message)
 
 
-def _data(
+def _data_faults(
     system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
 ) -> Iterator[ValidationIssue]:
     """Yield the errors in the data points: in their own `config`, and in their VIPs."""
@@ -204,8 +207,8 @@ def _data(
     overridable = {setting.name for setting in OWN}
     for at, written in written_points(system):
         if isinstance(written, str) and at > 0:
-            # Errors in the shared config are reported only once.
-            yield from _member(written, config, (*path, "data", at), first_paths)
+            # It has only the shared config, which is checked with the first data point.
+            yield from _vip_faults(written, config, (*path, "data", at), first_paths)
             continue
         point_config = written.get("config", {}) if isinstance(written, Mapping) else {}
         here = (*path, "data", at, "config")
@@ -214,10 +217,11 @@ def _data(
         issues = [*_invalid_values(overrides, _under(here, overridable))]
         yield from issues
         merged = {**config, **point_config}
-        if not issues and (at == 0 or point_config.keys() & {"label", "interface", "virtual_mac"}):
-            yield from _label(merged, here if point_config else (*path, "config"))
+        affects_label = not point_config.keys().isdisjoint(("label", "interface", "virtual_mac"))
+        if not issues and (at == 0 or affects_label):
+            yield from _label_faults(merged, here if point_config else (*path, "config"))
         for where, member in members_at(written):
-            yield from _member(member, merged, (*path, "data", at, *where), first_paths)
+            yield from _vip_faults(member, merged, (*path, "data", at, *where), first_paths)
 
 
 def _misplaced_in_point(point_config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
@@ -233,7 +237,7 @@ def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
     return {name: (*path, name) for name in names}
 
 
-def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
+def _label_faults(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     interface = config.get("interface")
     label = config.get("label")
     if config.get("virtual_mac"):
@@ -249,7 +253,7 @@ def _label(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
         yield ValidationIssue((*path, "label"), f"{message}; Linux allows at most {LONGEST_LABEL}")
 
 
-def _member(
+def _vip_faults(
     text: str, config: Section, path: JsonPath, first_paths: dict[bytes, JsonPath]
 ) -> Iterator[ValidationIssue]:
     """Yield the errors in one VIP.
@@ -286,7 +290,8 @@ def _prefix_length(
         message = f"prefix length {prefix} is too long for an IPv{6 if ':' in text else 4} address"
         yield ValidationIssue(path, f'{message}; write "{text}/{longest}"')
     length = address.prefix or prefix
-    if config.get("shared_lease") and longest == 32 and isinstance(length, int) and length < 32:
+    has_ipv4_subnet = longest == 32 and isinstance(length, int) and length < longest
+    if config.get("shared_lease") and has_ipv4_subnet:
         message = (
             f"{shown(text)} has a prefix length, which requires promote_secondaries on, but"
             " shared_lease requires it off; remove the prefix length or shared_lease"
@@ -317,7 +322,8 @@ def virtual_mac_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
                     " own, or merge the systems"
                 )
             if message is not None:
-                yield ValidationIssue(uses[-1][1], f"{shown(mac)} {message}")
+                _, last_path = uses[-1]
+                yield ValidationIssue(last_path, f"{shown(mac)} {message}")
 
 
 def _mac_uses(parts: PartialDocument, name: str) -> dict[str, list[tuple[str, JsonPath]]]:
@@ -328,14 +334,20 @@ def _mac_uses(parts: PartialDocument, name: str) -> dict[str, list[tuple[str, Js
     uses: dict[str, list[tuple[str, JsonPath]]] = {}
     for at, written in written_points(system):
         own = _own_mac(written, (*path, "data", at)) if isinstance(written, Mapping) else None
-        mac, where = own or inherited or (None, ())
+        setting = own or inherited
+        if setting is None:
+            continue
+        mac, where = setting
         if mac:
             uses.setdefault(mac, []).append((id_of(written), where))
     return uses
 
 
 def _own_mac(section: Section, path: JsonPath) -> tuple[str | None, JsonPath] | None:
-    """Return the setting in a section's `config` and its path; false and invalid values as None."""
+    """Return the `virtual_mac` in a section's `config` and its path; None if it is not set.
+
+    False and invalid values are returned as (None, path), because they override an inherited one.
+    """
     config = section.get("config", {})
     if MAC_SETTING not in config:
         return None

@@ -1,4 +1,8 @@
-"""Declarations of the `"provider": "address"` settings in a system's `config`."""
+"""Declarations of the `"provider": "address"` settings in a system's `config`.
+
+The arguments of a `Setting` are the name, the schema, the default (None if it is computed or there
+is none), the text for the reference and, optionally, the default as the reference shows it.
+"""
 
 from __future__ import annotations
 
@@ -24,10 +28,12 @@ INTERFACE = {
     "not": {"pattern": r"^\.{1,2}$"},
     "description": "an interface name of 1 to 15 characters, without whitespace or slashes",
 }
+# The schema of `false`, which turns a setting off.
 NEVER = {"enum": [False]}
 LABEL = {
     "anyOf": [
         NEVER,
+        # The shortest interface name and the colon take two bytes.
         {"type": "string", "minLength": 1, "maxLength": LONGEST_LABEL - 2, "pattern": _WORD},
     ],
     "description": "false, or a string of 1 to 13 characters, without whitespace or slashes",
@@ -190,5 +196,8 @@ SWEEP = 15e-9  # seconds that the kernel spends per remaining address when it re
 
 
 def sweep(count: int) -> float:
-    """Estimate the seconds that the kernel needs to remove `count` addresses from an interface."""
+    """Estimate the seconds that the kernel needs to remove `count` addresses from an interface.
+
+    It scans the remaining addresses for each one, so the time is quadratic.
+    """
     return round(SWEEP * count**2, 2)

@@ -55,12 +55,13 @@ def _shared(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for id, server in parts.servers.items():
         if "ip" not in server or "port" not in server:
             continue
-        where = normal(server["ip"]), int(server["port"])
-        if where in first:
-            other = place(("servers", first[where]))
-            message = f"{where[0]} port {where[1]} is already used by {other}"
+        ip = normal(server["ip"])
+        port = int(server["port"])
+        if (ip, port) in first:
+            other = place(("servers", first[ip, port]))
+            message = f"{ip} port {port} is already used by {other}"
             yield ValidationIssue(("servers", id, "port"), f"{message}; choose a different port")
-        first.setdefault(where, id)
+        first.setdefault((ip, port), id)
 
 
 def _families(parts: PartialDocument) -> Iterator[ValidationIssue]:
@@ -72,15 +73,17 @@ def _families(parts: PartialDocument) -> Iterator[ValidationIssue]:
         address = ip_address(server["ip"])
         if first is None:
             first = id, address
-        elif address.version != first[1].version:
+        first_id, first_address = first
+        if address.version != first_address.version:
             message = (
-                f"{address} is IPv{address.version}, but {place(('servers', first[0]))} uses"
-                f" IPv{first[1].version}; all servers must use the same address family"
+                f"{address} is IPv{address.version}, but {place(('servers', first_id))} uses"
+                f" IPv{first_address.version}; all servers must use the same address family"
             )
             yield ValidationIssue(("servers", id, "ip"), message)
 
 
 def _bind(parts: PartialDocument, id: str | None) -> Iterator[ValidationIssue]:
+    """Yield an error if `bind` is unusable, or its IP version is not that of server `id`."""
     if "bind" not in parts.top:
         return
     address = ip_address(parts.top["bind"])

@@ -52,9 +52,10 @@ HEALTH_ONLY = (
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
 PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
+_PENALTY_SIZE = 6  # bytes per system besides its name
 ROLE_ROOM = 4000  # bytes of that record for its roles
 ROLE_SIZE = 82  # bytes per system besides its name, with the longest server ID
-PORTS = 65535
+PORTS = 65535  # the highest port number
 WELL = 200  # the default expected HTTP status
 LONGEST_TEXT = 1000  # maximum characters in `send` and `expect`
 VERIFY_INTERVAL = 30_000  # milliseconds
@@ -251,22 +252,22 @@ CHECK = (
         " is met. If false, the first result decides.",
     ),
 )
-_ONE = structure("an object with one of run, tcp, http and link", CHECK)
+_SINGLE_CHECK = structure("an object with one of run, tcp, http and link", CHECK)
 CHECKS = {
     "anyOf": [
-        _ONE,
+        _SINGLE_CHECK,
         {
             "type": "array",
-            "items": _ONE,
+            "items": _SINGLE_CHECK,
             "minItems": 1,
             "maxItems": MAX_CHECKS,
             "description": f"a list of 1 to {MAX_CHECKS} checks",
         },
     ],
-    "description": f"{_ONE['description']}, or a list of such objects",
+    "description": f"{_SINGLE_CHECK['description']}, or a list of such objects",
 }
 VERIFY = {
-    "anyOf": [*HOOK["anyOf"], _ONE],
+    "anyOf": [*HOOK["anyOf"], _SINGLE_CHECK],
     "description": f"{HOOK['description']}, or an object with one of run, tcp and http",
 }
 _FAILBACK = '"auto", "manual" or {"after": milliseconds}'
@@ -313,16 +314,18 @@ def _check(given: Section) -> Check:
     kind = next(kind for kind in KINDS if kind in given)
     expect = given.get("expect", "")
     send = given.get("send", "")
+    awaits_response = kind == "tcp" and ("expect" in given or "send" in given)
     return Check(
         kind=kind,
         target=executable(given[kind]),
+        # The setting `expect` is a status for HTTP, or a string (`answer`) for TCP.
         expect=WELL if isinstance(expect, str) else int(expect),
         interval=value("interval") / 1000,
         timeout=value("timeout") / 1000,
         rise=int(value("rise")),
         fall=int(value("fall")),
         send=send.encode(),
-        answer=expect.encode() if kind == "tcp" and given.keys() & {"expect", "send"} else None,
+        answer=expect.encode() if awaits_response else None,
         name=given.get("name", ""),
         penalty=int(given.get("penalty", 0)),
         host=given.get("host"),
@@ -350,7 +353,7 @@ def failback(system: Section) -> float:
 
 def penalty_size(system: str) -> int:
     """Return the most bytes that a system's penalty adds to a node's gossiped record."""
-    return len(system.encode(errors="replace")) + 6
+    return len(system.encode(errors="replace")) + _PENALTY_SIZE
 
 
 def host_and_port(text: str) -> tuple[str, int]:
@@ -402,6 +405,7 @@ def _verification_faults(
 def _verify_faults(
     parts: PartialDocument, path: JsonPath, system: Section
 ) -> Iterator[ValidationIssue]:
+    """Yield the errors in a `verify` that has the form of a check."""
     given = system["verify"]
     yield from _faults(parts, path, given, (kind for kind in KINDS if kind != "link"))
     for name in filter(given.__contains__, HEALTH_ONLY):
@@ -413,6 +417,7 @@ def _verify_faults(
 
 
 def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Yield an error for each role check that its system or the gossiped record cannot have."""
     room = ROLE_ROOM
     for name, system in parts.systems.items():
         path = ("cluster", "system", name, "check")
@@ -445,6 +450,7 @@ def _placed(
 def _list_faults(
     parts: PartialDocument, path: JsonPath, checks: list[Section]
 ) -> Iterator[ValidationIssue]:
+    """Yield the errors in a list of checks, each of which needs a unique name."""
     first: dict[str, JsonPath] = {}
     for given, here in _placed(parts, path, checks):
         yield from _faults(parts, here, given)
@@ -470,9 +476,11 @@ def _faults(
         yield from _inapplicable(path, given, kinds[0])
         if problem := standby.problem(given, kinds[0], WELL):
             yield ValidationIssue((*path, "standby"), problem)
-    if "tcp" in given and not 1 <= host_and_port(given["tcp"])[1] <= PORTS:
-        message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
-        yield ValidationIssue((*path, "tcp"), message)
+    if "tcp" in given:
+        _, port = host_and_port(given["tcp"])
+        if not 1 <= port <= PORTS:
+            message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
+            yield ValidationIssue((*path, "tcp"), message)
     if "http" in given:
         reason = _unusable(given["http"])
         if reason:

@@ -33,13 +33,15 @@ MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smalle
 FENCED_PARTS = 3
 FENCED_LEASE = 12_000  # milliseconds; for a device timeout of 3 s
 SHORTEST_FENCED_LEASE = 4000  # milliseconds; for a device timeout of 1 s
+_HOOK_TIMEOUT = 10_000  # milliseconds; the usual default
 OWN = ("lease", "voters", "fence")  # the settings that only exclusive systems have
 
 
 def hook_timeout(system: Section) -> float:
     """Return a system's `hook_timeout` or its default, in milliseconds."""
+    # An exclusive system has a short default, because its lease must outlast the hooks.
     short = system.get("exclusive") and "units" not in system and "fence" not in system
-    return float(system.get("hook_timeout", EXCLUSIVE_HOOK_TIMEOUT if short else 10_000))
+    return float(system.get("hook_timeout", EXCLUSIVE_HOOK_TIMEOUT if short else _HOOK_TIMEOUT))
 
 
 def lease(top: Section, system: Section) -> float:
@@ -94,6 +96,7 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
 def _faults(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
+    # The schema reports a missing or invalid type, so it passes here.
     if TYPES.get(system.get("type", ""), "shard") not in ONE_OWNER:
         message = "an exclusive system requires one owner per data point; expected shard, sharded"
         yield ValidationIssue(
@@ -130,6 +133,7 @@ def _voters(
 def _lease(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
+    """Yield an error if a lease is too short. The message spells out `shortest_lease`."""
     timings = ((*path, "hook_timeout"), (*path, "lease"), (*path, "fence"), ("ping_timeout",))
     if any(timing in parts.lost for timing in timings):
         return

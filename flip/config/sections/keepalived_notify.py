@@ -113,6 +113,7 @@ def programs_of(system: System, server: str) -> Iterator[tuple[str, JsonPath, Pr
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield an error for each entry that has no program or names an unknown server."""
     guesses = Suggestions(parts.servers)
+    # The first four steps of a path are "cluster", "system", its name and one of its settings.
     invalid = {path[:4] for path in parts.lost}
     for name, system in parts.systems.items():
         path = ("cluster", "system", name, SETTING)

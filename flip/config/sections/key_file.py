@@ -21,7 +21,10 @@ def location(setting: str, directory: Path) -> Path:
 
 
 def with_key(document: Document, directory: Path) -> Document:
-    """Return the document with `key` read from its key file, or with an error if that fails."""
+    """Return the document with `key` read from its key file, or with an error if that fails.
+
+    The result has the key file's mode, because the warning about a readable key concerns that file.
+    """
     setting = document.value.get(SETTING)
     if not isinstance(setting, str) or not setting or "\0" in setting or not is_text(setting):
         return document  # the schema reports an invalid value

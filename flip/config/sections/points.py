@@ -93,11 +93,14 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
 def written_points(system: Section) -> Iterator[tuple[int, Written]]:
     """Yield the index and JSON value of each data point that has an ID."""
     for at, written in enumerate(system.get("data", ())):
-        if isinstance(written, str) or (isinstance(written, list) and written) or "id" in written:
+        # Validation may have removed all members of a list, or the `id` of an object.
+        has_members = isinstance(written, list) and bool(written)
+        if isinstance(written, str) or has_members or "id" in written:
             yield at, written
 
 
 def _members(data: Iterable[tuple[int, Written]], path: JsonPath) -> Iterator[ValidationIssue]:
+    """Yield an error for each member that an earlier data point has too."""
     first: dict[str, JsonPath] = {}
     for at, written in data:
         for where, member in members_at(written):
@@ -123,16 +126,16 @@ def members_at(written: Written) -> Iterator[tuple[JsonPath, str]]:
 
 def _ids(data: list[tuple[int, Written]], path: JsonPath) -> Iterator[ValidationIssue]:
     """Yield an error for each ambiguous ID, because commands select data points by ID."""
-    owners: dict[str, int] = {}
+    index_by_name: dict[str, int] = {}
     for at, written in data:
         for member in members_of(written):
-            owners.setdefault(member, at)
+            index_by_name.setdefault(member, at)
     for at, written in data:
         if isinstance(written, str | list) or "members" not in written:
             continue  # the ID is one of the members, which are checked for uniqueness elsewhere
         id = written["id"]
-        if owners.setdefault(id, at) != at:
-            other = place((*path, owners[id]))
+        if index_by_name.setdefault(id, at) != at:
+            other = place((*path, index_by_name[id]))
             yield ValidationIssue(
                 (*path, at, "id"), f"{shown(id)} is also used by {other}; choose a different ID"
             )

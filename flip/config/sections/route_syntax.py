@@ -32,8 +32,10 @@ TYPES = ("unicast", *REJECTS)
 FAMILIES = {"inet": 4, "inet6": 6}
 EVERYWHERE = ("default", "default6", "all", "any")
 
+# The canonical keywords of a route and of a rule.
 ROUTE = ("to", "via", "dev", "src", "table", "metric", ON_LINK, "scope", "mtu", *REJECTS)
 RULE = ("from", "to", "table", "priority", "fwmark", "iif", "oif", *REJECTS)
+# Synonyms, each with its canonical keyword.
 OTHER_WORDS = {"gw": "via", "lookup": "table", "pref": "priority", "preference": "priority"}
 # In a route, `pref` is the IPv6 router preference and not the metric.
 ROUTE_WORDS = {
@@ -55,6 +57,7 @@ FIRST_KEYWORDS = {
 Words = dict[str, Any]
 Network = IPv4Network | IPv6Network
 
+# `_NUMBER` parses a number. `_NUMERIC` also matches invalid ones, to tell them from names.
 _NUMBER = re.compile(r"0*(?P<decimal>[0-9]{1,10})|0[xX]0*(?P<hex>[0-9a-fA-F]{1,8})")
 _NUMERIC = re.compile(r"[-+]?\d+|0[xX][0-9a-fA-F]*")
 
@@ -81,7 +84,7 @@ def newer_syntax(setting: str, text: str) -> str | None:
         if word in ("from", "to") and value in EVERYWHERE and value != anywhere:
             return f"{spelled} {value}"
     selects = any(word in ("from", "to") and value != "all" for _, word, value in terms)
-    return None if selects else "all"
+    return None if selects else "all"  # those nodes require a network in `from` or `to`
 
 
 def normal(text: str) -> str | None:
@@ -98,16 +101,16 @@ def _route(text: str) -> Words:
         raise ValueError("the destination is missing; begin with a network or default")
     hosts: Words = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
     version = _version(words)
-    first = FIRST_METRIC[version]
+    best_metric = FIRST_METRIC[version]
     route: Words = {
         **hosts,
         **_interfaces(words, "dev"),
         "to": str(_network(words, "to", version)),
         "table": _table(words.get("table", "main")),
-        "metric": _number("metric", words.get("metric", str(first)), first),
+        "metric": _number("metric", words.get("metric", str(best_metric)), least=best_metric),
         ON_LINK: ON_LINK in words,
     }
-    if kind := _reject(words, "via", "dev", ON_LINK):
+    if kind := _reject_type(words, "via", "dev", ON_LINK):
         route |= {"kind": kind, "dev": None}
     if "scope" in words:
         route["scope"] = _scope(words["scope"], hosts.get("via") if version == 4 else None)
@@ -119,18 +122,19 @@ def _route(text: str) -> Words:
 
 def _rule(text: str) -> Words:
     words = _pairs("rules", text)
-    kind = _reject(words, "table")
+    kind = _reject_type(words, "table")
     if kind is None and "table" not in words:
         raise ValueError("the table is missing; add table NUMBER")
     if words.keys().isdisjoint(("from", "to", "fwmark", "iif", "oif")):
         raise ValueError("the rule matches every packet; add from, to, fwmark, iif or oif")
     version = _version(words)
+    # A rule without either gets "from all", whose network records the IP version.
     ends = [word for word in ("from", "to") if words.get(word, "all") != "all"] or ["from"]
     rule: Words = {
         **{word: str(_network(words, word, version)) for word in ends},
         **_interfaces(words, "iif", "oif"),
         **({"table": 0, "kind": kind} if kind else {"table": _table(words["table"])}),
-        "priority": _number("priority", words.get("priority", str(PRIORITY)), 1),
+        "priority": _number("priority", words.get("priority", str(PRIORITY)), least=1),
     }
     if "fwmark" in words:
         rule["fwmark"], rule["fwmask"] = _mark(words["fwmark"])
@@ -180,7 +184,8 @@ def _pairs(setting: str, text: str) -> dict[str, str]:
     """Split an entry into a mapping from canonical keyword to value."""
     words: dict[str, str] = {}
     for _, word, value in _terms(setting, text):
-        if word in words and (word != "family" or words[word] != value):
+        repeats_family = word == "family" and words.get(word) == value  # "inet ... via inet ..."
+        if word in words and not repeats_family:
             raise ValueError(f"{word} is specified twice")
         words[word] = value
     return words
@@ -202,8 +207,11 @@ def _version(words: Mapping[str, str]) -> int:
     return max(versions, default=4)
 
 
-def _reject(words: Mapping[str, str], *excluded: str) -> str | None:
-    """Return the type of an entry that discards packets, and None for one that routes them."""
+def _reject_type(words: Mapping[str, str], *excluded: str) -> str | None:
+    """Return the type of an entry that discards packets, and None for one that routes them.
+
+    :param excluded: the keywords that such an entry cannot have.
+    """
     kind = words.get("type", "unicast")
     if kind not in TYPES:
         raise ValueError(f"unknown type {shown(kind)}{suggestion(kind, TYPES)}")
@@ -249,7 +257,7 @@ def _interfaces(words: Mapping[str, str], *keywords: str) -> dict[str, str]:
 
 def _table(text: str) -> int | str:
     """Return a table's number, or its name if each host defines that."""
-    return _number("table", text, 1) if _NUMERIC.fullmatch(text) else TABLES.get(text, text)
+    return _number("table", text, least=1) if _NUMERIC.fullmatch(text) else TABLES.get(text, text)
 
 
 def _scope(text: str, gateway: str | None) -> int:
@@ -264,12 +272,12 @@ def _scope(text: str, gateway: str | None) -> int:
 def _mark(text: str) -> tuple[int, int]:
     """Return the value and the mask of MARK or MARK/MASK."""
     first, slash, second = text.partition("/")
-    mark = _number("fwmark", first, 0)
+    mark = _number("fwmark", first, least=0)
     if not mark and not slash:
         raise ValueError(
             "Linux ignores fwmark 0 without a mask; write fwmark 0/0xffffffff for unmarked packets"
         )
-    return mark, _number(f"fwmark {first}/", second, 1) if slash else HIGHEST
+    return mark, _number(f"fwmark {first}/", second, least=1) if slash else HIGHEST
 
 
 def _number(word: str, text: str, least: int, most: int = HIGHEST) -> int:

@@ -2,6 +2,9 @@
 
 An entry that names a VIP of the system follows that VIP. Any other entry is installed wherever at
 least one of the system's VIPs is.
+
+`READERS` has the parser of each of the two settings. It returns the `words` of an entry: its values
+by `ip` keyword, such as "to" and "table".
 """
 
 from __future__ import annotations
@@ -41,13 +44,13 @@ def former(config: str) -> Iterator[RouteOrRule]:
 
     :param config: a data point's `config`, as JSON text.
     """
-    settings = json.loads(config) if any(f'"{setting}"' in config for setting in READERS) else {}
+    worth_parsing = any(f'"{setting}"' in config for setting in READERS)
+    settings = json.loads(config) if worth_parsing else {}
+    no_addresses = _SystemAddresses(interfaces={}, pairs=frozenset(), detected=False)
     for setting in READERS:
         for text in settings.get(setting, ()):
             with suppress(ValueError):  # a newer version may have stored unknown keywords
-                yield _parse_entry(
-                    setting, text, settings, _SystemAddresses({}, frozenset(), False)
-                )
+                yield _parse_entry(setting, text, settings, no_addresses)
 
 
 def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
@@ -123,12 +126,14 @@ def extensions(system: Section, config: Mapping[str, Any]) -> Iterator[tuple[str
 
     :param config: the system's merged `config`.
     """
-    entries = iter(routes_and_rules(system, config))
+    entries = iter(routes_and_rules(system, config))  # in the order of the loops below
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             source = host_source(next(entries))
-            if words := newer_syntax(setting, text) or (source and f"src {source}"):
+            if words := newer_syntax(setting, text):
                 yield setting, at, words
+            elif source:  # they accept only a VIP as `src`
+                yield setting, at, f"src {source}"
 
 
 def faults(
@@ -142,7 +147,7 @@ def faults(
     if not any(config.get(setting) for setting in READERS):
         return
     addresses = _addresses(system, config)
-    first = dict[tuple[Any, ...], JsonPath]()
+    first: dict[tuple[Any, ...], JsonPath] = {}  # IPv6 routes by destination, table and metric
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
             path = (*places[setting], at)
@@ -190,13 +195,15 @@ def _parse_entry(
     """Parse an entry, find the VIPs that it follows, and give a route its default `dev`."""
     words = READERS[setting](text)
     interfaces = addresses.interfaces
-    ends = (words[word] for word in ("from", "to") if word in words)
-    named = (words.get("src"),) if setting == "routes" else map(_single, ends)
+    if setting == "routes":
+        named = [words.get("src")]
+    else:
+        named = [_single(words[word]) for word in ("from", "to") if word in words]
     vip = next((ip for ip in named if ip in interfaces), None)
     followed = addresses.pairs if vip is None else frozenset({(interfaces[vip], vip)})
     if setting == "routes" and "dev" not in words:
-        detected = UNDETECTED if addresses.detected else None
-        interface = config.get("interface", detected) if vip is None else interfaces[vip]
+        default = UNDETECTED if addresses.detected else None
+        interface = config.get("interface", default) if vip is None else interfaces[vip]
         if not isinstance(interface, str):
             raise ValueError("the interface is missing; add dev NAME")
         words["dev"] = interface

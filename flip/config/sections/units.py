@@ -24,6 +24,7 @@ UNITS = {
     "items": {
         "type": "string",
         "pattern": NAME,
+        # "$" would also match before a final newline.
         "not": {"pattern": r"\n"},
         "maxLength": LONGEST_NAME,
         "description": 'a systemd unit name with its suffix, such as "nginx.service"',
@@ -49,7 +50,7 @@ def has_service(system: Section) -> bool:
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's `units`."""
-    users: dict[str, JsonPath] = {}  # by unit, with templates instantiated
+    listed_at: dict[str, JsonPath] = {}  # by unit, with templates instantiated
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
         for event in ("alive", "down"):
@@ -58,11 +59,13 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
                 yield ValidationIssue((*path, event), message)
         if "units" in system:
             yield from _conflicts(path, system)
-            if not any(lost[:4] == (*path, "data") for lost in parts.lost):
-                yield from _instances(path, system, users)
+            data_path = (*path, "data")
+            if not any(lost[: len(data_path)] == data_path for lost in parts.lost):
+                yield from _instances(path, system, listed_at)
 
 
 def _conflicts(path: JsonPath, system: Section) -> Iterator[ValidationIssue]:
+    """Yield an error for each of a system's settings that cannot be combined with `units`."""
     for event in ("alive", "down"):
         if event in system:
             message = 'not allowed with "units"; remove it, or run the program from a unit'
@@ -74,15 +77,19 @@ def _conflicts(path: JsonPath, system: Section) -> Iterator[ValidationIssue]:
         return
     for at, written in enumerate(system.get("data", ())):
         members = written.get("members", ()) if isinstance(written, dict) else written
-        if isinstance(members, list) and members != [id_of(written)]:
+        is_group = isinstance(members, list) and members != [id_of(written)]
+        if is_group:
             message = 'with "units", only VIPs can be members of a group; use a plain name'
             yield ValidationIssue((*path, "data", at), message)
 
 
 def _instances(
-    path: JsonPath, system: Section, users: dict[str, JsonPath]
+    path: JsonPath, system: Section, listed_at: dict[str, JsonPath]
 ) -> Iterator[ValidationIssue]:
-    """Yield an error for each unit that is invalid, or that two data points would share."""
+    """Yield an error for each unit that is invalid, or that two data points would share.
+
+    :param listed_at: where each unit was first listed in the file; this system's are added.
+    """
     data = [id for _, id in ids(system)]
     for at, unit in enumerate(system["units"]):
         here = (*path, "units", at)
@@ -95,11 +102,12 @@ def _instances(
             continue
         for datum in data:
             name = instance(unit, datum)
+            # An empty data point leaves the name a template.
             if len(name) > LONGEST_NAME or is_template(name):
                 limit = f"its name must have 1 to {LONGEST_NAME - len(unit)} bytes when escaped"
                 message = f"cannot be instantiated for data point {shown(datum)}; {limit}"
-            elif users.setdefault(name, here) != here:
-                message = f"{shown(name)} already belongs to {place(users[name])}; list it once"
+            elif listed_at.setdefault(name, here) != here:
+                message = f"{shown(name)} already belongs to {place(listed_at[name])}; list it once"
             else:
                 continue
             yield ValidationIssue(here, message)

@@ -54,8 +54,8 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("witness",), message)
     for at, address in enumerate(given.get("ping", ())):
         yield from _address(parts, ("witness", "ping", at), address)
-    lost = (("witness", "interval"), ("witness", "timeout"), ("ping_timeout",))
-    if not any(path in parts.lost for path in lost):
+    timings = (("witness", "interval"), ("witness", "timeout"), ("ping_timeout",))
+    if not any(path in parts.lost for path in timings):
         interval = _interval(parts.top, given)
         timeout = _timeout(parts.top, given)
         if timeout < LEAST_INTERVALS * interval:

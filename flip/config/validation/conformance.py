@@ -64,6 +64,7 @@ def _is_listed(value: Any, choices: list[Any], _: Schema) -> bool:
 
 
 def _has_unique_strings(value: list[Any], _unique: bool, _: Schema) -> bool:
+    """Check "uniqueItems" for strings only, as `flip.config.schema` does."""
     strings = [item for item in value if isinstance(item, str)]
     return len(set(strings)) == len(strings)
 
@@ -76,7 +77,8 @@ def _others_conform(value: dict[str, Any], other: Schema | bool, schema: Schema)
     return all(conforms(value[name], other) for name in value.keys() - schema.get("properties", ()))
 
 
-# By keyword: whether it applies to a value, and whether the value satisfies it.
+# By keyword: whether it applies to a value, and whether the value satisfies it. The second function
+# receives the value, the keyword's argument and the enclosing schema.
 _KEYWORDS: dict[str, tuple[Callable[[Any], bool], Callable[[Any, Any, Schema], bool]]] = {
     "$schema": (_always, lambda *_: True),
     "description": (_always, lambda *_: True),
@@ -84,6 +86,7 @@ _KEYWORDS: dict[str, tuple[Callable[[Any], bool], Callable[[Any, Any, Schema], b
     "enum": (_always, _is_listed),
     "anyOf": (_always, lambda value, forms, _: any(conforms(value, form) for form in forms)),
     "not": (_always, lambda value, form, _: not conforms(value, form)),
+    # Negated, so that NaN passes as it does in jsonschema.
     "minimum": (_is_number, lambda value, least, _: not value < least),
     "maximum": (_is_number, lambda value, most, _: not value > most),
     "minLength": (_STRING, lambda value, least, _: len(value) >= least),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 from unicodedata import normalize
 from urllib.parse import urlsplit
 
@@ -67,6 +68,14 @@ def _members(system: System) -> Iterator[tuple[int, str]]:
             yield at, member
 
 
+class _Occurrence(NamedTuple):
+    """A VIP in the file: its system, the index of its data point, and how it is written."""
+
+    system: str
+    at: int
+    notation: str
+
+
 class _Addresses:
     """An index of the VIPs of all systems, used to detect conflicts."""
 
@@ -77,8 +86,8 @@ class _Addresses:
         self._on_one_host = all(map(is_loopback, self._servers))
         if config.bind is not None:
             self._servers.setdefault(_packed(config.bind), ("bind",))
-        # By address and link: the system, data index and notation of its first occurrence.
-        self._first: dict[tuple[bytes, str], tuple[str, int, str]] = {}
+        # By address and link. The link is "" unless the address is link-local.
+        self._first: dict[tuple[bytes, str], _Occurrence] = {}
 
     def add(
         self, system: System, at: int, text: str, address: HostAddress
@@ -105,7 +114,7 @@ class _Addresses:
             )
             yield ValidationIssue(path, message)
         link = str(config.get("interface")) if address.is_link_local else ""
-        here = (system.name, at, text)
+        here = _Occurrence(system.name, at, text)
         first_system, first_at, notation = self._first.setdefault((packed, link), here)
         if first_system != system.name:
             message = f"{text} is also in {place(('cluster', 'system', first_system))}"
@@ -122,8 +131,8 @@ class _Addresses:
                 vip = self._first.get((_packed(target), "")) if target else None
                 if vip is not None:
                     message = (
-                        f"{target} is a VIP of system {vip[0]}, so the check tests its current"
-                        " owner instead of this node; use an address that does not move"
+                        f"{target} is a VIP of system {vip.system}, so the check tests its"
+                        " current owner instead of this node; use an address that does not move"
                     )
                     yield ValidationIssue((*system.place_of(check), check.kind), message)
         if config.witness is None:
@@ -132,13 +141,14 @@ class _Addresses:
             vip = self._first.get((_packed(address), ""))
             if vip is not None:
                 message = (
-                    f"{address} is a VIP of system {vip[0]}, so its owner always reaches it; use"
-                    " a host outside the cluster"
+                    f"{address} is a VIP of system {vip.system}, so its owner always reaches it;"
+                    " use a host outside the cluster"
                 )
                 yield ValidationIssue(("witness", "ping"), message)
 
 
 def _packed(address: str) -> bytes:
+    """Return an IP address as bytes; empty for a host name, which thus matches no VIP."""
     parsed = host(address)
     return b"" if parsed is None else parsed.packed
 

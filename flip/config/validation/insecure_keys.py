@@ -29,7 +29,7 @@ def why_insecure(key: str) -> str | None:
         return "it appears in flip's documentation"
     if len(set(key)) < min(FEW, len(key)):
         return "it has too few distinct characters"
-    if _RANDOM.fullmatch(key):
+    if _RANDOM.fullmatch(key):  # it could begin with "/", and so look like a path
         return None
     if placeholder(key) == key:
         return "it is an unexpanded variable or template marker"
@@ -40,8 +40,10 @@ def why_insecure(key: str) -> str | None:
     return None
 
 
+# $NAME, ${...}, $(...), {{...}}, {%...%}, <name> or %NAME%
 _VARIABLE = r"\$\w+|\$\{[^}]*\}|\$\([^)]*\)|\{\{.*?\}\}|\{%.*?%\}|<[A-Za-z][\w .-]*>|%[A-Za-z]\w+%"
 _WITHIN = re.compile(_VARIABLE)
+# Such as "xxxx" or "xxx.xxx.xxx.xxx".
 _LINE_OF_X = re.compile(r"x{3,}([.:-]x{2,})*", re.IGNORECASE)
 
 

@@ -52,11 +52,17 @@ class PartialDocument:
     @property
     def knows_lists(self) -> bool:
         """True if no server's list of systems can have lost an entry through removal."""
-        unrelated = ("ip", "port", "priority", "config", "system_config")
-        return "servers" in self.top and not any(
-            path[:1] == ("servers",) and (len(path) < 3 or path[2] not in unrelated)
-            for path in self.lost
-        )
+        return "servers" in self.top and not any(map(_may_hold_systems, self.lost))
+
+
+def _may_hold_systems(path: JsonPath) -> bool:
+    """Return whether a value may be, contain or belong to a server's list of systems."""
+    match path:
+        case ("servers", _, "ip" | "port" | "priority" | "config" | "system_config", *_):
+            return False
+        case ("servers", *_):
+            return True
+    return False
 
 
 def listed(server: Section) -> list[str]:
@@ -81,6 +87,7 @@ def usable(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> PartialD
 
 
 def _take_out(value: Any, path: JsonPath, gaps: dict[int, list[Any]]) -> None:
+    """Remove the value at a path. A list keeps a `_GAP` in its place, and is added to `gaps`."""
     *above, last = path
     for step in above:
         value = value[step]

@@ -39,7 +39,8 @@ def ports_explicit(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """
     for id, server in parts.servers.items():
         path = ("servers", id, "port")
-        if "port" not in server and path not in parts.lost and path[:2] not in parts.lost:
+        is_reported = path in parts.lost or ("servers", id) in parts.lost
+        if "port" not in server and not is_reported:
             yield ValidationIssue(path, "missing; only a configuration file can omit it")
 
 
@@ -104,6 +105,7 @@ def systems_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def config_fits_argument(parts: PartialDocument) -> Iterator[ValidationIssue]:
+    """Require that each merged `config` fits in the one argument in which hooks receive it."""
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
         point_configs = [
@@ -117,7 +119,7 @@ def config_fits_argument(parts: PartialDocument) -> Iterator[ValidationIssue]:
             for where, values in point_configs:
                 issues += _fits(config | values, where, f"the system's config{server}")
             yield from issues
-            if issues:
+            if issues:  # the other servers would repeat them
                 break
 
 

@@ -40,11 +40,13 @@ SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address 
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
 SWEEPING = 0.15  # the fraction of an exclusive lease that removing the addresses may take
-SHORT_PING = 0.01  # seconds; a probe is six pings
+SHORT_PING = 0.01  # seconds
+_PINGS_PER_PROBE = 6  # rule D2 of the failure detector
 IN_MEMORY = {"tmpfs", "ramfs"}  # file system types
 FIRST_FINAL = 200  # the lowest final (non-informational) HTTP status
 NOT_MODIFIED = 304  # returned only for conditional requests
 
+# A component of a path that begins with "~", or contains "$NAME", "${" or a specifier like "%h".
 _EXPANDED = re.compile(r"/(?P<what>~[^/]*|[^/]*(\$\w|\$\{|%[a-zA-Z])[^/]*)(/|$)")
 _VARIABLE = re.compile(r"\$\{?FLIP_\w+\}?")
 
@@ -131,6 +133,7 @@ def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of an even number of lease voters."""
     for name, system in config.systems.items():
         count = len(system.voters)
         if system.exclusive and count % 2 == 0:
@@ -183,10 +186,11 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of routes and rules that name an interface which does not exist on this host."""
     # Most entries share one set of addresses, which may be large.
-    used = cache(lambda addresses: {interface for interface, _ in addresses})
+    vip_interfaces = cache(lambda addresses: {interface for interface, _ in addresses})
     for path, entry in local_entries(config):
+        # The rule `interfaces` reports those of the VIPs.
         for name in filter(None, map(entry.words.get, ("dev", "iif", "oif"))):
-            if name not in host.interfaces and name not in used(entry.addresses):
+            if name not in host.interfaces and name not in vip_interfaces(entry.addresses):
                 yield ValidationIssue(path, _no_interface(name, host))
 
 
@@ -210,6 +214,7 @@ def _no_interface(name: str, host: Host) -> str:
 
 
 def loopback(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of loopback addresses, unless all servers have one and thus share a host."""
     inside = [id for id, server in config.servers.items() if ip_address(server.ip).is_loopback]
     if inside and len(inside) < len(config.servers):
         for id in inside:
@@ -268,7 +273,8 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of health checks that always fail or that cannot detect a hung service."""
     for check, path in _placed_checks(config):
         if check.kind == "link" and check.target not in host.interfaces:
-            if path[2] in config.me.systems:
+            _, _, system_name, *_ = path
+            if system_name in config.me.systems:
                 yield ValidationIssue((*path, "link"), _no_interface(check.target, host))
         elif check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
             message = f"a plain GET never has the final status {check.expect}, so this check always"
@@ -302,8 +308,8 @@ def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
                 " a standby's answer, as in the manual's guide 'Follow a primary'"
             )
             yield ValidationIssue(("cluster", "system", name, "check"), message)
-        decisive = any(check.pausable and not check.penalty for check in system.checks)
-        if system.role_check and decisive and system.all_unfit == "release":
+        can_make_unfit = any(check.pausable and not check.penalty for check in system.checks)
+        if system.role_check and can_make_unfit and system.all_unfit == "release":
             message = (
                 "lets a health check take the resources from a primary that is only slow; remove it"
             )
@@ -319,6 +325,7 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
     given: list[tuple[JsonPath, str]] = [
         ((name,), str(getattr(config, name) or "")) for name in node_paths
     ]
+    # `_EXPANDED` expects a slash before each component.
     given += [(path, f"/{executable(program)}") for path, program in _programs(config)]
     for path, text in given:
         expansion = _EXPANDED.search(redact_urls(text))
@@ -374,7 +381,8 @@ def encoding(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    each = config.ping_timeout / 6
+    """Warn of a `ping_timeout` that leaves too little time for each ping."""
+    each = config.ping_timeout / _PINGS_PER_PROBE
     if each < SHORT_PING:
         message = (
             f"each of the six pings of a probe gets only {each * 1000:.1f} ms, which a busy host"
@@ -439,7 +447,7 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
 def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
     longest_id = max(len(id.encode()) for id in config.servers)
-    names = max(
+    names = max(  # encoding adds up to two bytes to each
         sum(len(name.encode()) + 2 for name in server.systems) for server in config.servers.values()
     )
     penalties = sum(
