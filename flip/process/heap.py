@@ -10,16 +10,17 @@ from contextlib import contextmanager
 YOUNG_OBJECTS = 2000  # new objects per collection during the imports
 NEVER = 2**30  # a threshold that is never reached
 OBJECTS_PER_POINT = 20  # at most this many outlive the acquisition of a data point
-# New objects per collection: Python's default, and as many as it scans in about 10 ms.
-FEWEST = gc.get_threshold()[0]
-MOST = 50_000
+# The limits for the number of new objects per collection.
+FEWEST = gc.get_threshold()[0]  # Python's default
+MOST = 50_000  # as many as it scans in about 10 ms
 
 
 @contextmanager
 def collector_paused() -> Iterator[None]:
-    """Scan new objects only once, and none of them again after the context has ended.
+    """Make garbage collection cheap during imports, and exempt their objects from it afterwards.
 
-    Imports would trigger many scans of everything. Their garbage is young, and must not be frozen.
+    Imports would trigger many scans of all objects, so only the youngest generation is collected in
+    the context. That still frees their garbage, which `gc.freeze` would otherwise keep forever.
     """
     thresholds = gc.get_threshold()
     gc.set_threshold(YOUNG_OBJECTS, NEVER, NEVER)
@@ -42,4 +43,4 @@ def release_free_memory() -> None:
     """Trim the C heap; do nothing if the C library cannot, as with musl."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:
-        trim(0)
+        trim(0)  # keeps no spare bytes

@@ -15,6 +15,7 @@ from flip.subprocesses import run_command
 from flip.timers import Timers
 
 QUERY = ("systemctl", "is-system-running")
+# The answers of `QUERY` that rule out a shutdown.
 OTHER_STATES = {"initializing", "starting", "running", "degraded", "maintenance", "offline"}
 NO_LOGIN = Path("/run/nologin")
 QUERY_LIMIT = 5.0  # seconds
@@ -62,6 +63,7 @@ class HostShutdownWatch:
         answer.addCallback(self._answered)
 
     def _answered(self, stopping: bool | None) -> None:
+        """Report a shutdown, or poll again. `stopping` is None if the query has failed."""
         if self._timers.stopped:
             return
         if stopping:

@@ -26,6 +26,7 @@ class Component(Service):
     :param switch: activates the node's current configuration.
     :param remembers: returns the parts whose state survives a restart, by a name that is unique in
         the node and never changes. Each resumes just before this component starts.
+    :ivar resume: gives those parts their memories; `OrderedService.add` sets it.
     """
 
     def __init__(
@@ -62,7 +63,10 @@ class OrderedService(MultiService):
     """
 
     def add(self, components: Iterable[Component], memories: Memories, *, graceful: bool) -> None:
-        """Append components, which resume from the previous run's memories when they start."""
+        """Append components, which resume from the previous run's memories when they start.
+
+        :param graceful: whether the peers have waited for this run; see `Memory.lasting`.
+        """
         for component in components:
             component.resume = partial(resume, memories=memories, graceful=graceful)
             component.setServiceParent(self)
@@ -76,6 +80,7 @@ class OrderedService(MultiService):
         try:
             super().startService()
         except Exception:
+            # Not `self.stopService`: a subclass's version may assume a complete start.
             OrderedService.stopService(self)
             raise
 

@@ -64,6 +64,7 @@ def resume(parts: Parts, memories: Memories, *, graceful: bool) -> None:
         if name not in memories:
             continue
         try:
+            # The part's present memory serves only to find the class to decode.
             memory = msgspec.json.decode(memories[name], type=type(part.memory()))
         except msgspec.DecodeError as error:
             _log.warn("cannot resume the previous run's {name}: {error}", name=name, error=error)

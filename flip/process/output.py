@@ -95,7 +95,7 @@ class Output:
         self.files: list[SharedStream] = []
         self.json = False
         self._started = False
-        self._leaving = threading.Event()
+        self._leaving = threading.Event()  # tells the sinks to stop retrying
 
     def intercept(self) -> None:
         """Arrange to wrap the observers when twistd or twist starts logging."""
@@ -133,20 +133,21 @@ class Output:
             # Twisted has no public name for the file. Without it, this is like any other observer.
             file: Any = getattr(observer, "_outFile", None)
             if isinstance(file, logfile.LogFile):
+                # flip's own `LogFile` takes over the path and the rotation settings.
                 file.close()
                 length = file.rotateLength
                 kept = file.maxRotatedFiles
                 sink = LogFile(Path(file.path), length, kept, self._leaving)
-                return self._written(observer, sink, "utf-8")
+                return self._spooled_lines(observer, sink, "utf-8")
             if file is not None and file in (sys.stdout, sys.stderr):
                 stream = SharedStream(file.fileno(), self._leaving)
                 journal = is_journal(file.fileno(), os.environ)
-                return self._written(observer, stream, file.encoding, journal=journal)
+                return self._spooled_lines(observer, stream, file.encoding, journal=journal)
         # Any other observer may block anywhere, so all of it runs in the thread.
         publisher = LogPublisher(observer)  # handles the observer's exceptions
-        return self._add(Spool(partial(_publish, publisher), _gap), escaped)
+        return self._add(Spool(partial(_publish, publisher), _gap_warning), escaped)
 
-    def _written(
+    def _spooled_lines(
         self,
         observer: FileLogObserver,
         sink: SharedStream,
@@ -166,10 +167,17 @@ class Output:
             text = as_object(event) if self.json else escape_text(as_text(event) or "")
             return with_severity(text, event) if text and journal else text
 
+        def format_gap(count: int, seconds: float) -> str:
+            return format_line(_gap_warning(count, seconds))
+
         self.files.append(sink)
-        return self._add(Spool(write, lambda *gap: format_line(_gap(*gap))), format_line)
+        return self._add(Spool(write, format_gap), format_line)
 
     def _add(self, spool: Spool[T], make: Callable[[LogEvent], T | None]) -> ILogObserver:
+        """Register a spool, and return the observer that fills it.
+
+        :param make: turns an event into the item to queue; an empty result is dropped.
+        """
         self._spools.append(spool)
         if self._started:  # twist starts the services before the log
             spool.start()
@@ -264,8 +272,9 @@ def _publish(publisher: LogPublisher, events: Sequence[LogEvent]) -> None:
         publisher(event)
 
 
-def _gap(count: int, seconds: float) -> LogEvent:
+def _gap_warning(count: int, seconds: float) -> LogEvent:
     """Return the warning that takes the place of dropped log lines."""
+    # Let Twisted build the event, with its time and level, but capture it instead of logging it.
     events: list[LogEvent] = []
     Logger("flip.log", observer=cast(ILogObserver, events.append)).warn(
         "{lines} dropped: the log destination was blocked for {seconds:.0f} s",

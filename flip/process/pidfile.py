@@ -37,7 +37,7 @@ def clear(path: Path, node: str | None) -> None:
 
 def _may_be(pid: int, node: str | None) -> bool:
     """Return whether a process may be this node; true if /proc cannot rule it out."""
-    if pid == os.getpid():
+    if pid == os.getpid():  # an earlier run had the same PID, as is usual in a container
         return False
     try:
         words = (PROC / str(pid) / "cmdline").read_text("utf-8", "replace").split("\0")

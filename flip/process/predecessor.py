@@ -57,6 +57,7 @@ class Predecessor(msgspec.Struct, frozen=True):
             for opened in map(Path, _open_files(parent)):
                 if opened.name == "journal.sqlite":
                     argv = os.fsdecode(Path(f"/proc/{parent}/cmdline").read_bytes()).split("\0")
+                    # Each argument ends with NUL, so the last item is empty.
                     return cls(parent, str(opened.parent), tuple(argv[:-1]), moves_state=False)
         return None
 
@@ -74,6 +75,7 @@ class Predecessor(msgspec.Struct, frozen=True):
         links = []
         for link in Path(f"/proc/{self.pid}/fd").glob("*"):
             with suppress(OSError):  # closed meanwhile
+                # The permissions of the link show the mode in which the file was opened.
                 if link.lstat().st_mode & stat.S_IWUSR and link.is_file():
                     links.append(link)
         return links

@@ -14,6 +14,8 @@ from pathlib import Path
 
 from flip.advice import command
 
+_UCRED = struct.Struct("3i")  # struct ucred; see unix(7)
+
 
 def problems(state_dir: Path, control: Path) -> dict[str, str]:
     """Return the problems with both paths, keyed by setting name.
@@ -89,7 +91,7 @@ def _unusable(control: Path) -> str | None:
     try:
         status = control.lstat()
     except OSError:  # the socket does not exist, or its directory is inaccessible
-        return _inaccessible(control.parent) or _no_socket(control)
+        return _inaccessible(control.parent) or _bind_problem(control)
     if not stat.S_ISSOCK(status.st_mode):
         return f"{control} exists and is not a socket"
     try:
@@ -98,10 +100,11 @@ def _unusable(control: Path) -> str | None:
     except OSError as error:
         return f"{control} belongs to a different user: {error.strerror} for {_user()}"
     directory = control.parent.stat()
+    # In a sticky directory such as /tmp, only these users can remove the socket.
     owners = {0, status.st_uid, directory.st_uid}
     if directory.st_mode & stat.S_ISVTX and os.geteuid() not in owners:
         return f"{control} is a stale socket of a different user, and {_user()} cannot remove it"
-    return _inaccessible(control.parent) or _no_socket(control)
+    return _inaccessible(control.parent) or _bind_problem(control)
 
 
 def is_listening(control: Path) -> bool:
@@ -121,7 +124,10 @@ def is_listening(control: Path) -> bool:
 
 
 def listener(path: Path) -> int | None:
-    """Return the ID of the process that listens on a socket; 0 if the system does not tell."""
+    """Return the ID of the process that listens on a socket.
+
+    :returns: None if no connection is possible; 0 if the system does not tell the ID.
+    """
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(5)
         try:
@@ -130,8 +136,9 @@ def listener(path: Path) -> int | None:
             return None
         if sys.platform != "linux":
             return 0
-        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-        return int(struct.unpack("3i", credentials)[0])
+        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
+        pid, _uid, _gid = _UCRED.unpack(credentials)
+        return int(pid)
 
 
 def wait_until_thawed(path: Path) -> None:
@@ -142,7 +149,7 @@ def wait_until_thawed(path: Path) -> None:
         os.chown(existing, -1, -1)  # counts as a write, but leaves the owner as it is
 
 
-def _no_socket(control: Path) -> str | None:
+def _bind_problem(control: Path) -> str | None:
     """Bind a test socket, because some file systems do not support them; return any error."""
     if not control.parent.exists():
         return None

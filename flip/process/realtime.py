@@ -51,7 +51,7 @@ def enter(priority: int) -> str | None:
         policy = os.SCHED_RR | os.SCHED_RESET_ON_FORK
         os.sched_setscheduler(0, policy, os.sched_param(priority))
     except PermissionError:
-        return _missing(priority)
+        return _denial_reason(priority)
     except OSError as error:
         return f"the kernel rejected priority {priority}: {error.strerror}"
     return None
@@ -78,9 +78,9 @@ def problem(priority: int) -> str | None:
     return results[0]
 
 
-def _missing(priority: int) -> str:
+def _denial_reason(priority: int) -> str:
     """Return the likely reason why the kernel has denied this real-time priority."""
-    limit = resource.getrlimit(resource.RLIMIT_RTPRIO)[0]
+    limit, _ = resource.getrlimit(resource.RLIMIT_RTPRIO)  # the soft limit
     if _capable():
         return (
             "this cgroup has no real-time budget (cpu.rt_runtime_us), or CAP_SYS_NICE applies only"

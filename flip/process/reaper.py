@@ -29,9 +29,11 @@ def reap() -> None:
     reapAllProcesses()
     while True:
         try:
+            # WNOWAIT only looks, so that Twisted still gets the status of its own children.
             ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         except ChildProcessError:
             return
+        # `waitid` would keep returning that child, so the rest wait for the next call.
         if ended is None or ended.si_pid in reapProcessHandlers:
             return
         os.waitpid(ended.si_pid, os.WNOHANG)

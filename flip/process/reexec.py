@@ -75,12 +75,12 @@ def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | No
 
     def replace() -> None:
         signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED)
-        passed = state()
-        if passed is None:
+        next_state = state()
+        if next_state is None:
             return
         with suppress(OSError):  # loading the new version must not starve the host
             realtime.leave()
-        variables = {**environment, **_early_fallback(environment), STATE: passed}
+        variables = {**environment, **_early_fallback(environment), STATE: next_state}
         try:
             os.execve(sys.executable, sys.orig_argv, variables)
         except OSError as error:
@@ -91,7 +91,10 @@ def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | No
 
 
 def _early_fallback(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables that make Python load `early_fallback`; none if it would not."""
+    """Return the variables that make Python load `early_fallback`; none if it would not.
+
+    Its `sitecustomize` module releases the resources if the next run exits before it reaches flip.
+    """
     directory = Path(__file__).with_name("early_fallback").resolve()
     ignored = sys.flags.ignore_environment or sys.flags.no_site or os.pathsep in str(directory)
     if ignored or not os.access(directory / "sitecustomize.py", os.R_OK):  # gone after a downgrade

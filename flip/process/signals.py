@@ -24,6 +24,7 @@ from flip.process.reexec import accept_signals
 REPEAT_WINDOW = 1.0  # seconds; `timeout` and other wrappers deliver one Ctrl-C twice
 FLUSH_TIMEOUT = 0.3  # seconds to flush the log before a forced exit
 
+_SIGNAL_STATUS = 128  # shells add this to the number of the signal that has ended a process
 STOPPED_BY_TERMINAL = {signal.SIGTTIN, signal.SIGTTOU}
 CRASHES = {
     signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGSYS,
@@ -51,7 +52,7 @@ class Signals:
         self._reactor = reactor
         self._output = output
         self._reload = reload
-        self._stop_requested: float | None = None  # the time at which shutdown was first requested
+        self._leaving_since: float | None = None  # the time at which shutdown was first requested
         self._at_terminal = False
         self.stop_signalled = False
 
@@ -61,35 +62,36 @@ class Signals:
         # with `stty tostop`, writing the log would stop the node
         for number in STOPPED_BY_TERMINAL:
             signal.signal(number, signal.SIG_IGN)
-        self._install(signal.SIGHUP, self._hung_up)
+        self._install(signal.SIGHUP, self._on_hangup)
         if self._output.files:
             signal.signal(signal.SIGUSR1, signal.SIG_DFL)  # twistd's handler would rotate again
-        self._install(signal.SIGUSR1, self._renew)
+        self._install(signal.SIGUSR1, self._reopen_log)
         for number in (signal.SIGUSR2, signal.SIGTSTP):
             self._install(number, self._ignore)
-        # Every other signal that is fatal by default starts a graceful shutdown.
+        # Every other signal that is fatal by default starts a graceful shutdown. `_install` skips
+        # those that were handled or ignored above.
         for number in signal.valid_signals() - CRASHES - HARMLESS - OWN:
-            self._install(number, self._end)
+            self._install(number, self._on_fatal_signal)
         # The reactor installs its SIGTERM and SIGINT handlers when it starts, and records which
         # signal arrived.
         self._reactor.callWhenRunning(self._follow_reactor)
         for number in (signal.SIGTERM, signal.SIGINT):
             # Shell scripts start background jobs with SIGINT ignored; leave that unchanged.
             if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler):
-                signal.signal(number, self._too_early)
+                signal.signal(number, self._repeat_when_running)
         accept_signals()
 
     def leaving(self) -> None:
         """Record that shutdown has begun, whatever the cause."""
-        if self._stop_requested is None:
-            self._stop_requested = time.monotonic()
+        if self._leaving_since is None:
+            self._leaving_since = time.monotonic()
 
     def _install(self, number: int, react: Reaction) -> None:
         # Leave a signal alone if it is ignored (nohup) or already handled (a debugger).
         if signal.getsignal(number) is signal.SIG_DFL:
             signal.signal(number, lambda number, frame: react(number))
 
-    def _too_early(self, number: int, frame: FrameType | None) -> None:
+    def _repeat_when_running(self, number: int, frame: FrameType | None) -> None:
         # Defer the signal: only a running node can release what its previous run left behind.
         self._reactor.callWhenRunning(os.kill, os.getpid(), number)
 
@@ -99,7 +101,10 @@ class Signals:
             (signal.SIGTERM, self._reactor.sigTerm),
             (signal.SIGINT, self._reactor.sigInt),
         ):
-            if signal.getsignal(number) in (stop, self._too_early):  # otherwise a debugger owns it
+            if signal.getsignal(number) in (
+                stop,
+                self._repeat_when_running,
+            ):  # otherwise a debugger owns it
                 signal.signal(number, self._stop_by(stop))
 
     def _stop_by(self, stop: Callable[..., None]) -> Callable[[int, FrameType | None], None]:
@@ -107,33 +112,33 @@ class Signals:
 
         def handle(number: int, frame: FrameType | None) -> None:
             self.stop_signalled = True
-            if self._stop_requested is None:
+            if self._leaving_since is None:
                 self.leaving()
                 stop(number, frame)
-            elif (
-                number == signal.SIGINT and time.monotonic() - self._stop_requested >= REPEAT_WINDOW
-            ):
+                return
+            is_new_request = time.monotonic() - self._leaving_since >= REPEAT_WINDOW
+            if number == signal.SIGINT and is_new_request:
                 self._output.finish(FLUSH_TIMEOUT)
-                os._exit(128 + number)
+                os._exit(_SIGNAL_STATUS + number)
             else:
                 self._warn("received {name}, already shutting down", number)
 
         return handle
 
-    def _end(self, number: int) -> None:
+    def _on_fatal_signal(self, number: int) -> None:
         """Shut down gracefully after a signal that would otherwise be fatal."""
         self.stop_signalled = True
-        if self._stop_requested is None:
+        if self._leaving_since is None:
             self.leaving()
             self._warn("received {name}, shutting down", number)
-            atexit.register(os._exit, 128 + number)  # the shell's convention, without a core dump
+            atexit.register(os._exit, _SIGNAL_STATUS + number)  # without a core dump
             self._reactor.callFromThread(self._stop)
 
     def _stop(self) -> None:
         with suppress(ReactorNotRunning):
             self._reactor.stop()
 
-    def _hung_up(self, number: int) -> None:
+    def _on_hangup(self, number: int) -> None:
         """Handle SIGHUP: shut down at a terminal, and otherwise reopen the log and reload."""
         if self._at_terminal:
             self.stop_signalled = True
@@ -143,7 +148,7 @@ class Signals:
             self._output.renew()
             self._reactor.callFromThread(self._reload)
 
-    def _renew(self, number: int) -> None:
+    def _reopen_log(self, number: int) -> None:
         if not self._output.files:  # the log goes to syslog or a custom observer
             self._ignore(number)
             return
@@ -157,6 +162,7 @@ class Signals:
         self._warn(f"ignoring {{name}}: {reason}", number)
 
     def _warn(self, text: str, number: int) -> None:
+        """Log a warning from a signal handler; ``{name}`` in the text stands for the signal."""
         self._reactor.callFromThread(lambda: _log.warn(text, name=_name(number)))
 
 

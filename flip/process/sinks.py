@@ -30,7 +30,7 @@ class SharedStream:
     def __init__(self, fd: int, leaving: threading.Event) -> None:
         self._fd = fd
         self._leaving = leaving
-        self._renewed = False  # whether `renew` was called since the last write
+        self._reopen_requested = False  # whether `renew` was called since the last write
         self._path = _path_of(fd)
         for file in (fd, STANDARD_ERROR):
             if _path_of(file) is not None:
@@ -41,9 +41,9 @@ class SharedStream:
         """Write all of `data`, blocking and retrying for as long as necessary."""
         rest = memoryview(data)
         while rest:
-            if self._renewed:
-                self._renewed = False
-                self._renew()
+            if self._reopen_requested:
+                self._reopen_requested = False
+                self._reopen()
             try:
                 rest = rest[self._write_some(rest) :]
             except BlockingIOError:  # another process has made the open file non-blocking
@@ -54,7 +54,7 @@ class SharedStream:
 
     def renew(self) -> None:
         """Reopen the file on the next write if it was renamed; safe in a signal handler."""
-        self._renewed = True
+        self._reopen_requested = True
 
     def _write_some(self, data: bytes | memoryview) -> int:
         status = os.fstat(self._fd)
@@ -68,9 +68,10 @@ class SharedStream:
     def _wait_for_room(self) -> None:
         poll = select.poll()
         poll.register(self._fd, select.POLLOUT)
-        poll.poll(RETRY * 1000)
+        poll.poll(RETRY * 1000)  # milliseconds
 
-    def _renew(self) -> None:
+    def _reopen(self) -> None:
+        """If the file was renamed or removed, point the descriptor to a new one at its path."""
         if self._path is None or not self._moved():
             return
         created = not self._path.exists()
@@ -91,6 +92,7 @@ class SharedStream:
         os.close(fresh)
 
     def _moved(self) -> bool:
+        """Return whether the path no longer leads to the open file."""
         assert self._path is not None
         try:
             status = self._path.stat()
@@ -117,17 +119,18 @@ class LogFile(SharedStream):
 
     def write(self, data: bytes) -> None:
         if self._length and os.fstat(self._fd).st_size >= self._length:
-            self._renew()
+            self._reopen()
         super().write(data)
 
-    def _renew(self) -> None:
+    def _reopen(self) -> None:
+        """Rotate the file, unless a different tool has done so, and continue in a new one."""
         if not stat.S_ISREG(os.fstat(self._fd).st_mode):
             return  # never rotate a device such as /dev/null
         if self._moved():
             self._length = None  # an external tool rotates this file
         else:
             self._rotate()
-        super()._renew()
+        super()._reopen()
 
     def _rotate(self) -> None:
         assert self._path is not None

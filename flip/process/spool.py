@@ -33,8 +33,8 @@ class Spool(Generic[T]):
         # The lock is reentrant, because a signal handler may log while the main thread holds it.
         self._changed = threading.Condition()
         self._waiting: list[T] = []
-        self._lost = 0  # the items dropped since the last delivery
-        self._since = 0.0  # the time at which the current delivery began
+        self._dropped = 0  # the items dropped since the last delivery
+        self._delivery_began = 0.0  # the time at which the current delivery began
         self._delivering = False
         self._thread: threading.Thread | None = None
         self._deadline: float | None = None  # set by `finish`
@@ -47,11 +47,11 @@ class Spool(Generic[T]):
         """Queue an item. This blocks only after `finish` has been called."""
         with self._changed:
             # After one drop, keep dropping until the queue is drained, so the gap is contiguous.
-            if self._lost or len(self._waiting) >= LIMIT:
-                self._lost += 1
+            if self._dropped or len(self._waiting) >= LIMIT:
+                self._dropped += 1
             else:
                 self._waiting.append(item)
-                if len(self._waiting) == 1:
+                if len(self._waiting) == 1:  # the thread sleeps only while the queue is empty
                     self._changed.notify_all()
         if self._deadline is not None:
             self._flush()
@@ -72,7 +72,7 @@ class Spool(Generic[T]):
             return
         with self._changed:
             self._changed.wait_for(
-                lambda: not (self._waiting or self._lost or self._delivering),
+                lambda: not (self._waiting or self._dropped or self._delivering),
                 max(0.0, self._deadline - time.monotonic()),
             )
 
@@ -89,14 +89,14 @@ class Spool(Generic[T]):
         while True:
             with self._changed:
                 self._delivering = False
-                if not (self._waiting or self._lost):
-                    self._changed.notify_all()
-                self._changed.wait_for(lambda: self._waiting or self._lost)
+                if not (self._waiting or self._dropped):
+                    self._changed.notify_all()  # wakes `_flush`
+                self._changed.wait_for(lambda: self._waiting or self._dropped)
                 items = self._waiting
                 self._waiting = []
-                if self._lost:
-                    items.append(self._gap(self._lost, time.monotonic() - self._since))
-                    self._lost = 0
+                if self._dropped:
+                    items.append(self._gap(self._dropped, time.monotonic() - self._delivery_began))
+                    self._dropped = 0
                 self._delivering = True
-                self._since = time.monotonic()
+                self._delivery_began = time.monotonic()
             self._deliver(items)

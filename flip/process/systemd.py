@@ -26,6 +26,7 @@ class SystemdLink:
     def __init__(self, environ: MutableMapping[str, str]) -> None:
         self.original_environment: Mapping[str, str] = dict(environ)
         address, microseconds, pid = (environ.pop(name, "") for name in VARIABLES)
+        # A leading "@" stands for the NUL byte of an abstract socket address.
         self._address = f"\0{address[1:]}" if address.startswith("@") else address
         watched = microseconds.isdecimal() and pid in ("", str(os.getpid()))
         seconds = int(microseconds) / 1e6 if watched else 0.0

@@ -18,6 +18,8 @@ def _release() -> None:
         import json
 
         ticket = json.loads(state)
+        # As `RestartTicket.keeps` and `flip.tap.RELEASE`; flip may not be importable here. The last
+        # argument is the exit status.
         if ticket["deadline"] > 0:
             arguments = "-P", "-m", "flip.failed_start", ticket["state_dir"], ticket["id"], "1"
             os.execv(sys.executable, [sys.executable, *arguments])
