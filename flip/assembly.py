@@ -60,6 +60,8 @@ class NodeEnvironment:
     :ivar history: keeps the committed revisions, if they are kept.
     :ivar switching: surrounds each change of configuration. An error on entry prevents the change.
     :ivar before_switch: waits until `switching` would not block.
+    :ivar prober: makes the object that runs the health checks of a configuration.
+    :ivar echo: makes the pinger for the witnesses.
     """
 
     reactor: Any
@@ -104,8 +106,10 @@ class ReconfigurableNode(Node):
         history = env.history
         self.guard: RemoteGuard | None = None
         # The configuration and the error of the last switch that failed midway.
-        self._undone: tuple[Config, Failure] | None = None
+        self._failed_switch: tuple[Config, Failure] | None = None
         self._provide_guard(loaded.config)
+        # `Node.__init__` needs the guard and `reload`, so it runs last. The parts that receive
+        # `self` before then must not use it yet.
         self.acceptor_store = store = None if stored is None else _acceptor_store(env, stored)
         self._reload = reload = Reload(
             loaded, self, env.in_thread, self._switch, env.host, self._try_parts
@@ -179,8 +183,8 @@ class ReconfigurableNode(Node):
 
     async def _switch(self, loaded: ActiveConfig) -> None:
         """Switch to a different configuration, completely or not at all."""
-        if self._undone is not None:
-            failed_config, failure = self._undone
+        if self._failed_switch is not None:
+            failed_config, failure = self._failed_switch
             if failed_config == loaded.config:
                 failure.raiseException()  # retries would keep switching back and forth
         if self._env.before_switch is not None:
@@ -193,7 +197,7 @@ class ReconfigurableNode(Node):
             try:
                 self.activate(loaded)
             except Exception:
-                self._undone = loaded.config, Failure()
+                self._failed_switch = loaded.config, Failure()
                 await membership.move(before.config)
                 self.activate(before)
                 raise
@@ -215,16 +219,20 @@ class ReconfigurableNode(Node):
             import_provider()
             env.kernel()
         if self.guard is None and any(system.guarded for system in systems):
-            env.guard(config, 0.0)
+            env.guard(config, 0.0)  # discarded, so its hook timeout does not matter
         if config.witness:
             env.echo()
         return prober
 
     def _provide_guard(self, config: Config) -> None:
-        """Create the lease watchdog if a system needs one, and give it the new settings."""
+        """Create the lease watchdog if necessary, and give it the new settings.
+
+        It is necessary for a guarded system, and for a watchdog device that an earlier run has left
+        armed.
+        """
         systems = [config.systems[name] for name in config.me.systems]
         needed = any(system.guarded for system in systems)
-        if self.guard is None and not (needed or self._env.left_armed(config)):
+        if self.guard is None and not needed and not self._env.left_armed(config):
             return
         from flip.guard.daemon import longest_hook  # slow to import
 

@@ -110,11 +110,12 @@ class Daemon(MultiService):
         self._prepared = False  # whether `privilegedStartService` has run
         self._restarting = False
         self._started = started
-        self._not_realtime: str | None = None  # why real-time priority was denied
+        self._realtime_denial: str | None = None  # why real-time priority was denied
         self._state_dir = config.state_dir
         running_hooks = RunningHooks(config.state_dir / "hooks")
-        reexec.set_inheritable(ticket.descriptors if ticket else (), False)
+        reexec.set_inheritable(ticket.descriptors if ticket else (), inheritable=False)
         muted = ticket.muted_hooked if ticket else None
+        # For the VIPs that the hook `ip_up` adds. Hooks find this part through FLIP_GATE.
         self._hooked = HookedAddresses(
             reactor, random.Random(), config, partial(_kernel, reactor), muted
         )
@@ -151,8 +152,9 @@ class Daemon(MultiService):
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
         restart = ProcessRestart(
             node,
+            # `node.restart` and `node.parts` exist only after the start, hence the lambdas.
             lambda check: node.restart.prepare(check),
-            self._replace,
+            self._restart_process,
             self._in_thread,
             no_restart,
             disk,
@@ -165,15 +167,18 @@ class Daemon(MultiService):
             "first-revision": node.config_commands.first_revision,
             "revisions": history.answer,
             "drop-key": node.config_commands.drop_key,
+            # `move_command` imports its module, which must wait for the first request.
             "move": lambda request: node.move_command.commit(request),
             "move-progress": lambda request: node.move_command.progress(request),
             "restart": restart,
         }
+        # The node registers in the first directory that commands search, if there is one.
+        registry = next(iter(directories(os.environ, os.geteuid())), None)
         self.control = ControlService(
             reactor,
             config.control,
             commands(node, node.file_watch.reload, extra_commands),
-            next(iter(directories(os.environ, os.geteuid())), None),
+            registry,
         )
         self.web = WebService(reactor, config.http, node)
         self.notifier = Notifier(
@@ -190,7 +195,7 @@ class Daemon(MultiService):
         self._prepared = True
         self._output.start()  # after the fork, and before its thread could inherit real-time
         realtime.precede()
-        self._not_realtime = realtime.enter(self.node.config.realtime)
+        self._realtime_denial = realtime.enter(self.node.config.realtime)
         super().privilegedStartService()
 
     def startService(self) -> None:
@@ -216,6 +221,7 @@ class Daemon(MultiService):
             # in the terminal for the daemon to start, and would leave the pidfile behind.
             sys.excepthook = _suppress_traceback
             raise
+        # The node has started, so its parts and its state database are available.
         self.node.parts.notifiers.append(self.notifier)
         self.notifier.resume(self.node.journal, ResourceListing.of(self.node.config))
         self.node.parts.hooked_addresses.append(self._hooked)
@@ -229,8 +235,8 @@ class Daemon(MultiService):
         gc.freeze()
         release_free_memory()
         size_collector(_data_points(self.node.config))
-        if self._not_realtime is not None:
-            self._report_priority(self._not_realtime)
+        if self._realtime_denial is not None:
+            self._report_priority(self._realtime_denial)
 
     def _prepare_records(self) -> None:
         """Create what hooks and the lease watchdog need, so that they never write to the disk."""
@@ -314,11 +320,12 @@ class Daemon(MultiService):
         watch.stop()
         ticket = self.node.next_ticket
         gate = self._hooked.gate
-        keeps = ticket is not None and ticket.keeps
-        if ticket is not None and keeps and gate is not None:
+        keeps_resources = ticket is not None and ticket.keeps
+        # Before `_hooked` stops, so that the next run inherits the muted VIPs.
+        if ticket is not None and keeps_resources and gate is not None:
             self.node.next_ticket = replace(ticket, muted_hooked=gate.leave_muted())
         self._hooked.stop()
-        if not keeps:  # a graceful restart cannot wait for slow programs
+        if not keeps_resources:  # a graceful restart cannot wait for slow programs
             await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
         await self.notifier.stopService()
         await self.control.stopService()
@@ -328,12 +335,13 @@ class Daemon(MultiService):
         self._output.finish()  # blocking on the log's reader is harmless from here on
 
     def _host_stopping(self) -> None:
+        """Limit the retries of failing releases, so that they do not hold up the host."""
         _log.info("the host is shutting down; a failing down hook is retried only for its timeout")
         self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
         if self.node.guard is not None:
             self.node.guard.host_stopping()
 
-    def _replace(self) -> None:
+    def _restart_process(self) -> None:
         """Stop the reactor, and then execute the installed version."""
         self._signals.leaving()
         if self._signals.stop_signalled:
@@ -351,7 +359,7 @@ class Daemon(MultiService):
                 return None
             # The resources are still here: the next run has to release them before it exits.
             signal.raise_signal(signal.SIGTERM)
-        reexec.set_inheritable(ticket.descriptors if ticket else (), True)
+        reexec.set_inheritable(ticket.descriptors if ticket else (), inheritable=True)
         config = self.node.config
         state_dir = str(leave_state(config))
         if ticket is not None:
@@ -359,6 +367,7 @@ class Daemon(MultiService):
         return encode_ticket(ticket)
 
     def _fail(self) -> None:
+        """Stop the node, and exit with the status `BAD_CONFIGURATION`."""
         # twistd exits with status 0 whenever the reactor stops without a signal.
         atexit.register(os._exit, BAD_CONFIGURATION)
         self._stop_reactor()
@@ -377,13 +386,13 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
     from flip.guard.lock import GuardLock
 
     lock = str(config.state_dir / GUARD_LOCK)
-    words = [config.id, lock]
+    arguments = [config.id, lock]  # of the watchdog's process
     if config.realtime:
-        words.append(str(config.realtime))
+        arguments.append(str(config.realtime))
     return RemoteGuard(
         reactor,
         lambda received, lost: ProcessLink(
-            reactor, words, os.environ, received, lost, writes_bytecode=not reactor.running
+            reactor, arguments, os.environ, received, lost, writes_bytecode=not reactor.running
         ),
         runner,
         GuardLock(lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None),

@@ -14,7 +14,7 @@ def escape_text(text: str) -> str:
 
 
 def _escape(text: str, keep: str) -> str:
-    if text.rstrip(keep).isprintable():
+    if text.rstrip(keep).isprintable():  # the usual case, such as a log line with its newline
         return text
     return "".join(
         char if char.isprintable() or char in keep else repr(char)[1:-1] for char in text

@@ -3,6 +3,8 @@
 The previous run kept its resources for a successor that could not start, and the peers are about to
 take them over. The state database records how to release each of them, so the configuration is not
 needed: a node without systems and peers starts on that database, and stops again.
+
+STATUS is the exit status of the failed run, with which this program exits too.
 """
 
 from __future__ import annotations
@@ -38,6 +40,7 @@ def release(reactor: Any, state_dir: Path, id: str) -> None:
     node = _node(reactor, state_dir, id)
     node.startService()
     reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
+    # Stopping the node releases the resources, and the reactor waits for that.
     reactor.callLater(0, reactor.stop)
     reactor.callLater(0, reexec.accept_signals)  # hooks would inherit the blocked ones
     reactor.run()
@@ -54,6 +57,7 @@ def rehearse_release(reactor: Any, id: str) -> None:
 
 
 def _node(reactor: Any, state_dir: Path, id: str) -> Node:
+    """Build a node without systems and peers on an existing state directory."""
     from flip.checks.probes import Probes
     from flip.config.loading import OWNERS_ONLY, from_document
     from flip.config.parsing.document import Document
@@ -64,6 +68,8 @@ def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     from flip.programs.runner import HookRunner
     from flip.programs.running_hooks import RunningHooks
 
+    # The least that passes validation. The real state directory and port 0 (any free port) are set
+    # afterwards, because validation could reject them.
     settings = {
         "key": secrets.token_hex(32),
         "state_dir": "/unused",

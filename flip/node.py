@@ -130,7 +130,7 @@ class Node(OrderedService):
         self._is_local = is_local
         self._surveyor = surveyor
         self._ticket = ticket
-        self._muted = ticket.muted if ticket else None
+        self._muted = ticket.muted if ticket else None  # applies even if the ticket expires
         self.next_ticket: RestartTicket | None = None
         self._previous = config  # the configuration before the last switch
 
@@ -150,8 +150,10 @@ class Node(OrderedService):
         """
         self.journal.open()
         self.journal.inherit_fences(self.config.watchdog_device, self.config.fenced_leases.values())
+        # Without the lock, the recorded hooks may be those of a running node.
         if self.journal.locked:
             self._runner.end_former()
+        # Some memories also apply if the ticket has expired; see `Memory.lasting`.
         memories = self._ticket.memories if self._ticket else {}
         if self._ticket is not None and not self._ticket.valid(self.reactor.seconds()):
             self._ticket = None
@@ -174,11 +176,17 @@ class Node(OrderedService):
         )
         self.add(self._components(), memories, graceful=self._ticket is not None)
         super().startService()
+        # A node that has adopted resources is serving already, so it does not count as starting.
         if parts.adopted and reconciler.ownership.held:
             membership.refusals.ready()
 
     def _components(self) -> list[Component]:
         """Return the child services in start and reconfiguration order; they stop in reverse.
+
+        Each component may use those above it. What records and communicates therefore comes first,
+        then what the reconciler acts through (addresses, the guard, leases and hook processes),
+        then the reconciler, and then what observes it or gives it input. At a stop, the reconciler
+        thus ends before its hooks are killed, and the state database closes last.
 
         `remembers` takes a function that returns a dictionary, which is what ``{...}.copy`` is.
         """
@@ -199,9 +207,9 @@ class Node(OrderedService):
             self._crash_source,
         )
         parts.units = units
-        ticket = self._ticket or RestartTicket(deadline=0.0)
-        adopted = parts.adopted and not ticket.unsure
-        complete = adopted and not ticket.state_hooks_pending
+        ticket = self._ticket or RestartTicket(deadline=0.0)  # by default, one that keeps nothing
+        adopted_all = parts.adopted and not ticket.unsure
+        missed_no_hook = adopted_all and not ticket.state_hooks_pending
 
         def about_peers() -> Parts:
             addresses = parts.addresses
@@ -218,6 +226,7 @@ class Node(OrderedService):
             Component("event log", stop=parts.events.stop),
             Component("alarms", stop=parts.alarms.stop, remembers={"alarms": parts.alarms}.copy),
             Component(
+                # Only opens the sockets. The node announces itself in "presence".
                 "membership",
                 start=membership.listen,
                 stop=membership.stopService,
@@ -251,6 +260,7 @@ class Node(OrderedService):
             ),
             Component("summaries", stop=self._summaries.stop),
             Component("fences", start=follow_fences, stop=self._fences.stop, switch=follow_fences),
+            # After the reconciler, because these memories resume after its start.
             Component("hook retries", remembers=partial(resumed_late, self.reactor, reconciler)),
             Component("local moves", start=local_moves.start, stop=local_moves.stop),
             Component(
@@ -286,12 +296,13 @@ class Node(OrderedService):
             Component(
                 "state hooks",
                 start=lambda: parts.state_hooks.start(
-                    config, self._hooks, adopted=adopted, complete=complete
+                    config, self._hooks, adopted=adopted_all, complete=missed_no_hook
                 ),
                 stop=parts.state_hooks.abort,
                 switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
                 remembers={"state hooks": parts.state_hooks}.copy,
             ),
+            # `about_peers` must resume after every observer of the roster has subscribed.
             Component("restart", switch=self.restart.reconfigured, remembers=about_peers),
             Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
             # Last, so that the first packet carries this node's claims (R4), and so that every
@@ -361,9 +372,9 @@ class Node(OrderedService):
         self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
         consensus = None
         if self._consensus_state is not None:
-            store, host = self._consensus_state
+            store, configurable = self._consensus_state
             consensus = ConsensusService(
-                config.id, boot, reactor, rng, store, membership, host, log.warn
+                config.id, boot, reactor, rng, store, membership, configurable, log.warn
             )
         was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
         hold_down = VoterHoldDown(config, reactor, journal, was_known)
@@ -374,6 +385,7 @@ class Node(OrderedService):
             now=reactor.seconds(),
             hold_down_until=hold_down.until,
             barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
+            # `reconciler` is assigned below, before the voter handles a request.
             unleased=lambda point: reconciler.former_holders.awaited(*point),
         )
         self._addresses = addresses = OnDemandAddresses(
@@ -402,6 +414,7 @@ class Node(OrderedService):
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view = reconciler.cluster_view
         eligibility = reconciler.eligibility
+        # Registers itself with the protocol, which keeps it alive.
         SummarySender(self._config, membership.protocol, reconciler.former_holders.blocked)
         self._summaries = SummaryFetcher(
             reactor, membership.protocol, membership.roster, view, boot, reconciler.reconsider
@@ -485,19 +498,27 @@ class Node(OrderedService):
         self._claim_unknown()
 
     def _claim_unknown(self) -> None:
-        """Claim new data points after state loss, because a previous run may have held them."""
+        """Claim new data points after state loss, because a previous run may have held them.
+
+        That applies when a node without its stored state changes from its file to the first
+        revision that it learns, and that revision shows that the node was a member before.
+        """
         consensus = self.parts.consensus
         before = self._previous
-        revision = None if consensus is None or consensus.has_base else consensus.revision
+        if consensus is None or consensus.has_base:
+            return
+        revision = consensus.revision
         if before.revision or self.journal.clean or revision is None:
             return
-        if self.config.id in revision.members.keys() - {*revision.newcomers}:
+        earlier_members = revision.members.keys() - {*revision.newcomers}
+        if self.config.id in earlier_members:
             self.parts.reconciler.claim_added(before)
 
     async def _leave(self) -> None:
         """Leave the cluster, or keep the resources if a graceful restart has set a deadline."""
         deadline = self.restart.deadline
         addresses = self.parts.addresses
+        # A restart without a deadline hands everything over, and keeps only the memories.
         if deadline is None:
             if not self.restart.stage.replaces:
                 self.restart.cancel()

@@ -32,9 +32,9 @@ def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
 
     for name, reason in preflight.problems(config.state_dir, config.control).items():
         yield ValidationIssue((name,), f"cannot be used: {reason}")
-    provided = [name for name in config.me.systems if config.systems[name].provider is not None]
-    if provided and (missing := capabilities.problem(capabilities.missing())):
-        where = ("cluster", "system", provided[0], "provider")
+    with_vips = [name for name in config.me.systems if config.systems[name].provider is not None]
+    if with_vips and (missing := capabilities.problem(capabilities.missing())):
+        where = ("cluster", "system", with_vips[0], "provider")
         yield ValidationIssue(where, f"not permitted here: {missing}")
     if config.witness is not None:
         from flip.membership import ping
@@ -102,13 +102,13 @@ async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> 
         if not check.role
     }
     failures = []
-    for key, probe in probes.items():
+    for (system, check_name), probe in probes.items():
         try:
             await probe
         except CheckFailed as error:
-            failures.append(FailedCheck(*key, error.details))
+            failures.append(FailedCheck(system, check_name, error.details))
         except defer.TimeoutError:
-            failures.append(FailedCheck(*key, f"no result within {CHECK_LIMIT:g} s"))
+            failures.append(FailedCheck(system, check_name, f"no result within {CHECK_LIMIT:g} s"))
     return failures
 
 

@@ -61,6 +61,7 @@ def make_directory_like(path: AnyPath, model: AnyPath) -> None:
     :raises OSError: it exists, or cannot be created.
     """
     os.mkdir(path, DIRECTORY_MODE)
+    # The parent of "MODEL/." is the model itself.
     with _service_directory_of(os.path.join(model, os.curdir)) as directory:
         if directory is not None:
             descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
@@ -70,10 +71,15 @@ def make_directory_like(path: AnyPath, model: AnyPath) -> None:
 
 def hand_over_socket(path: AnyPath) -> None:
     """Let the service replace a socket that has just been bound, in case this process is killed."""
+    # A second link would mean a hard link to a socket elsewhere.
     _hand_over(path, lambda status: stat.S_ISSOCK(status.st_mode) and status.st_nlink == 1)
 
 
 def _hand_over(path: AnyPath, is_expected: Callable[[os.stat_result], bool]) -> None:
+    """Give a new file to the service, if root has created it in the service's directory.
+
+    :param is_expected: rejects a file that the service's user has put in its place meanwhile.
+    """
     with suppress(OSError), _service_directory_of(path) as directory:  # it may have been removed
         if directory is None:
             return

@@ -27,6 +27,7 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
 
     :raises SystemExit: the configuration is invalid, which has been reported.
     :raises FlipError: the start would fail for another reason.
+    :param running: the daemon that asks; None if a user runs the check.
     """
     options: dict[str, Any] = Options()  # like the plugin, which loads TLS only if it is configured
     options.update(config=file, id=id)
@@ -49,8 +50,8 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
 
 def _find_plugin(running: Predecessor) -> None:
     """Look for the plugin as twistd does. Other launchers may search a path of their own."""
-    standard = any(Path(word).name in ("twistd", "twist") for word in running.argv)
-    if standard and not any(plugin.tapname == "flip" for plugin in getPlugins(IServiceMaker)):
+    is_twistd = any(Path(word).name in ("twistd", "twist") for word in running.argv)
+    if is_twistd and not any(plugin.tapname == "flip" for plugin in getPlugins(IServiceMaker)):
         raise CannotRestart(
             "twisted/plugins/flip_plugin.py is missing or unreadable. Install flip again."
         )

@@ -74,11 +74,12 @@ def makeService(options: Mapping[str, Any]) -> IService:
     An invalid configuration is reported on standard error, with exit status `BAD_CONFIGURATION`.
     This happens before twistd daemonizes, while the operator can still see the output.
     """
-    twistd = getattr(options, "parent", None) or {}
+    twistd = getattr(options, "parent", None) or {}  # its options; empty for other callers
     if twistd.get("nodaemon"):  # otherwise the daemon's session does not exist yet
         realtime.precede()  # now, because the imports are most of a start
     with collector_paused():
         # Before anything else imports Twisted's transports.
+        # An application that embeds a node passes a plain mapping instead of `Options`.
         reactor = daemon_reactor(shared=not isinstance(options, Options))
 
         from flip.checks.resolver import ThreadedResolver
@@ -90,6 +91,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
     sys.setswitchinterval(SWITCH_INTERVAL)
     reactor.installNameResolver(ThreadedResolver(reactor))
     ticket = decode_ticket(reexec.inherited_state())
+    # If this run fails to start after a restart, it must release what the previous one kept.
     fallback = reexec.Fallback()
     if ticket is not None and ticket.keeps and ticket.state_dir:
         fallback.arguments = (*RELEASE, ticket.state_dir, ticket.id)
@@ -97,18 +99,14 @@ def makeService(options: Mapping[str, Any]) -> IService:
     systemd = SystemdLink(os.environ)
     try:
         new_token = partial(secrets.token_hex, 8)
-        former_state_dir = options.get("former_state_dir")
+        former_state_dir = options.get("former_state_dir")  # set by `flip.startup_check`
         loaded, stored = start(options["config"], options["id"], new_token, former_state_dir)
     except FlipError as error:
         print_error(str(error))
         systemd.notify(STATUS=summary(error))
         # At boot, the address that identifies this host may appear later, so systemd must retry.
-        places = (
-            {problem.place for problem in error.problems}
-            if isinstance(error, ConfigError)
-            else set()
-        )
-        retry = systemd.enabled and options["id"] is None and places == {"id"}
+        retry = systemd.enabled and options["id"] is None and _concerns_only_id(error)
+        # flip's unit does not restart after `BAD_CONFIGURATION`.
         fallback.status = 1 if retry else BAD_CONFIGURATION
         raise SystemExit(fallback.status) from None
     if ticket is not None and ticket.keeps and not ticket.state_dir:  # from an older version
@@ -128,6 +126,13 @@ def makeService(options: Mapping[str, Any]) -> IService:
         started=fallback.started,
         no_restart=_why_no_restart(twistd),
     )
+
+
+def _concerns_only_id(error: FlipError) -> bool:
+    """Return whether the node's ID is all that is wrong with a configuration."""
+    if not isinstance(error, ConfigError):
+        return False
+    return {problem.place for problem in error.problems} == {"id"}
 
 
 def _why_no_restart(twistd: Mapping[str, Any]) -> str | None:

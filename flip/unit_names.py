@@ -1,9 +1,10 @@
-"""The names of systemd units: templates and their instances."""
+"""The names of systemd units, and the conventions between the daemon and its units hook."""
 
 from __future__ import annotations
 
 LONGEST_NAME = 255  # bytes; systemd's limit
-RESTART = "--restart"  # before the names, makes `alive` stop the units first
+# An argument of `flip.hooks.units`: before the unit names, it makes `alive` stop them first.
+RESTART = "--restart"
 BETWEEN_RUNS = 3  # the exit status of a check whose unit has not failed, but is not active either
 ORDERING_TARGET = "flip-units.target"  # starts after the units and before flip; see `flip allow`
 _PLAIN = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789:_.")

@@ -52,17 +52,15 @@ def _of_checkout(root: Path) -> str:
     # Pass --git-dir explicitly, because a deployment hook may have set GIT_DIR to a different
     # repository. Do not lock the index, which would make a concurrent commit fail.
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
+    log_command = [*git, "log", "-1", "--format=%cd+g%H", "--date=format:%Y%m%d"]
+    status_command = [*git, "status", "--porcelain", "--untracked-files=no"]
     try:
-        last, changes = (
-            run_command([*git, *words], timeout=GIT_TIMEOUT)
-            for words in (
-                ["log", "-1", "--format=%cd+g%H", "--date=format:%Y%m%d"],
-                ["status", "--porcelain", "--untracked-files=no"],
-            )
-        )
+        last = run_command(log_command, timeout=GIT_TIMEOUT)
+        changes = run_command(status_command, timeout=GIT_TIMEOUT)
     except NoExitStatus:
         return f"{NEXT}.dev0"
     if last.returncode or changes.returncode:
         return f"{NEXT}.dev0"
     day, _, commit = last.stdout.partition("+")
-    return f"{NEXT}.dev{day}+{commit[:9]}{'.changed' if changes.stdout else ''}"
+    short_commit = commit[:9]  # "g" and eight digits of the hash
+    return f"{NEXT}.dev{day}+{short_commit}{'.changed' if changes.stdout else ''}"

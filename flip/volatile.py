@@ -34,8 +34,8 @@ class VolatileFile:
     def __init__(self, on_disk: AnyPath) -> None:
         self._on_disk = os.fspath(on_disk)
         self._state_dir, self._name = os.path.split(os.path.abspath(on_disk))
-        self._directory: str | None = None
-        self._owner = -1
+        self._directory: str | None = None  # the one in memory, once it has been found
+        self._owner = -1  # the user ID of the state directory; -1 matches no user
 
     def for_writing(self) -> str:
         """Return the path at which to write the record."""
@@ -131,5 +131,6 @@ def _is_in_memory(directory: str) -> bool:
     with suppress(OSError), open(MOUNTS, errors="replace") as mounts:
         device = os.stat(directory).st_dev
         number = f"{os.major(device)}:{os.minor(device)}"
+        # In proc(5), the third field is the device, and the type follows " - ".
         return any(line.split()[2] == number and " - tmpfs " in line for line in mounts)
     return False
