@@ -151,7 +151,8 @@ def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:
 def _shown_safely(path: JsonPath, value: Any) -> str:
     """Format a value for an error message, or only describe it if it may be secret."""
     # A check's URL may hold a token, also if it is malformed or in the wrong setting.
-    may_be_url = "check" in path and isinstance(value, str) and any(char in value for char in "/?@")
+    in_check = "check" in path or "verify" in path
+    may_be_url = in_check and isinstance(value, str) and any(char in value for char in "/?@")
     if path[:1] != ("key",) and not may_be_url:
         return shown(value)
     if isinstance(value, str):

@@ -44,6 +44,12 @@ class RedactionTests(CommandCase):
             self.write()
             self.assert_refused_without_token()
 
+    def test_malformed_url_of_a_verification_is_not_quoted(self):
+        for url in (f"htp://a/?t={TOKEN}", f"a/?t={TOKEN}", f"http://a:0/{TOKEN}"):
+            self.description["cluster"]["system"]["ip"]["verify"] = {"http": url}
+            self.write()
+            self.assert_refused_without_token()
+
     def test_syntax_error_excerpt_masks_only_the_url(self):
         for url in (f"http://a/x y?t={TOKEN}", rf"http:\/\/a\/{TOKEN}"):
             self.path.write_text(f'{{"http":"{url}","rise":2,,}}')
