@@ -45,8 +45,7 @@ def _prefix(text: str, length: str, longest: int) -> int:
 
     :raises ValueError: it is invalid.
     """
-    # The slice keeps `int` from converting a huge number.
-    if length.isascii() and length.isdigit() and int(length[:9]) <= longest:
+    if length.isascii() and length.isdigit() and int(length) <= longest:
         return int(length)
     return ip_interface(text).network.prefixlen  # netmask notation
 

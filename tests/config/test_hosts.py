@@ -35,3 +35,7 @@ class HostTests(SynchronousTestCase):
         assert_that(host("192.0.2.1/255.255.255.0"), equal_to(HostAddress(packed, 24)))
         for text in ("", "192.0.2.1/", "192.0.2.1/33", "192.0.2.1/\u0662", "192.0.2.1/9999999999"):
             assert_that(host(text), none())
+
+    def test_leading_zeros_do_not_hide_a_prefix_that_is_too_long(self) -> None:
+        for length in ("0000000099", "0" * 5000 + "99"):
+            assert_that(host(f"192.0.2.1/{length}"), none())
