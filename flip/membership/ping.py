@@ -112,7 +112,25 @@ def asked(address: tuple[Any, ...]) -> str:
     """Return a socket address in configuration syntax, with the zone if it is link-local."""
     host: str = address[0]
     scope = address[3] if len(address) == 4 else 0  # only IPv6 has a scope ID
-    return f"{host}%{socket.if_indextoname(scope)}" if scope and "%" not in host else host
+    if not scope or "%" in host:
+        return host
+    try:
+        return f"{host}%{socket.if_indextoname(scope)}"
+    except OSError:  # the interface has been deleted since the packet arrived
+        return f"{host}%{scope}"
+
+
+def _socket_address(address: str) -> tuple[Any, ...]:
+    """Return the destination for an address in configuration syntax; the inverse of `asked`.
+
+    Python discards the zone of "fe80::1%eth0", so the interface must be passed as the scope ID.
+
+    :raises OSError: the host has no such interface.
+    """
+    host, _, interface = address.partition("%")
+    if not interface:
+        return host, 0
+    return host, 0, 0, socket.if_nametoindex(interface)
 
 
 def _report_errors(sock: socket.socket) -> None:
@@ -233,11 +251,11 @@ class _IcmpReader:
     def send(self, address: str, nonce: int) -> None:
         """Send one echo request.
 
-        :raises OSError: the kernel rejects the packet.
+        :raises OSError: the kernel rejects the packet, or the address names a missing interface.
         """
         packet = icmp.request(self._kind, self._identifier, self._sequence, nonce)
         self._sequence += 1
-        self._socket.sendto(packet, (address, 0))
+        self._socket.sendto(packet, _socket_address(address))
 
     def close(self) -> None:
         self._closed = True

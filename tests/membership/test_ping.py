@@ -16,7 +16,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import CannotPing
 from flip.membership import icmp
-from flip.membership.ping import BURST, IP_RECVERR, Pinger, PingSocket, complaint, open_ping_socket
+from flip.membership.ping import (
+    BURST,
+    IP_RECVERR,
+    Pinger,
+    PingSocket,
+    asked,
+    complaint,
+    open_ping_socket,
+)
 from flip.membership.port import CS6
 from tests.membership.echoes import answer
 from tests.sockets import FakeSocket
@@ -86,10 +94,18 @@ class PingTests(SynchronousTestCase):
     def test_link_local_reply_is_reported_with_its_scope(self) -> None:
         name = socket.if_indextoname(1)
         self.ping.ask(f"fe80::1%{name}", 2)
-        packet, _ = self.sockets[socket.AF_INET6].sent[0]
+        packet, destination = self.sockets[socket.AF_INET6].sent[0]
+        assert_that(destination, equal_to(("fe80::1", 0, 0, 1)))
         self.sockets[socket.AF_INET6].queue.append((answer(icmp.V6, packet), ("fe80::1", 0, 0, 1)))
         self.read()
         assert_that(self.replies, equal_to([(f"fe80::1%{name}", 2)]))
+
+    def test_missing_interface_of_a_link_local_address_is_reported(self) -> None:
+        self.ping.ask("fe80::1%absent0", 1)
+        assert_that(str(self.ping.trouble), contains_string("fe80::1%absent0: no interface"))
+
+    def test_reply_from_an_interface_that_has_vanished_raises_no_error(self) -> None:
+        assert_that(asked(("fe80::1", 0, 0, 2**30)), equal_to(f"fe80::1%{2**30}"))
 
     def test_sequence_number_increments(self) -> None:
         for nonce in range(3):

@@ -156,6 +156,18 @@ class PingTests(SynchronousTestCase):
         output = self.ask(self.sender, target.address, target.address6, by=NOBODY)
         assert_that(output, equal_to(expected))
 
+    def test_link_local_address_is_pinged_on_the_named_interface(self) -> None:
+        """`flip init` writes such a witness if the gateway comes from a router advertisement."""
+        self.target.run("ip", "addr", "add", "fe80::1/64", "dev", "eth0", "nodad")
+        self.sender.run("ip", "addr", "add", "fe80::2/64", "dev", "eth0", "nodad")
+        self.sender.run("ip", "link", "add", "other", "up", "type", "veth", "peer", "name", "end")
+        self.sender.run("ip", "link", "set", "end", "up")
+        self.sender.run("ip", "route", "add", "fe80::1/128", "dev", "other")
+        for groups, raw in (("0 0", False), ("1 0", True)):
+            self.sender.run("sysctl", "-qw", f"{RANGE}={groups}")
+            expected = f"[('fe80::1%eth0', 0)] [{raw}] None"
+            assert_that(self.ask(self.sender, "fe80::1%eth0"), equal_to(expected))
+
     def test_missing_permission_is_reported_with_remedies(self) -> None:
         self.sender.run("sysctl", "-qw", f"{RANGE}=1 0")
         output = self.ask(self.sender, self.target.address, by=NOBODY)
