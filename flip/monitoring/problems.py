@@ -137,7 +137,19 @@ def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
         rest = ", the rest served" if moving < points else ""
         served = f", {portion(moving, points, 'data point')} being handed over{rest}"
     nodes = portion(online_count(status), len(status["members"]), "node")
-    return f"healthy: {nodes} online{served}"
+    drained = [
+        id
+        for id, member in status["members"].items()
+        if any(system["standing"] == "drained" for system in member["systems"].values())
+    ]
+    reminder = f"; {describe_drained(drained)}" if drained else ""
+    return f"healthy: {nodes} online{served}{reminder}"
+
+
+def describe_drained(ids: Sequence[str]) -> str:
+    """Return "a is drained", or "a, b are drained"."""
+    verb = "is" if len(ids) == 1 else "are"
+    return f"{few(sorted(ids), NAMED)} {verb} drained"
 
 
 def online_count(status: NodeStatus) -> int:

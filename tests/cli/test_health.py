@@ -48,6 +48,16 @@ class HealthTests(CommandCase):
         )
         assert_that(self.answered(0), equal_to(line))
 
+    def test_drained_nodes_are_named_but_exit_0(self) -> None:
+        for id, standing, ending in (
+            ("flip", "returned", "served |"),
+            ("flip", "drained", "served; flip is drained |"),
+            ("flip1", "drained", "served; flip, flip1 are drained |"),
+        ):
+            claimed = self.status["members"][id]["systems"]["ip"]
+            claimed |= {"eligible": False, "standing": standing}
+            assert_that(self.answered(0), contains_string(ending))
+
     def test_alarm_with_all_data_served_exits_1(self) -> None:
         """Newlines and "|" in the alarm cannot end the line or the text field."""
         self.status["alarms"] = ["a hook said: a|b\nc", "something else"]
