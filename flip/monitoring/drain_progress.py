@@ -23,10 +23,10 @@ from flip.monitoring.handover_progress import (
 from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.lease_status import why_kept
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.problems import NAMED
+from flip.monitoring.problems import NAMED, describe_drained
 from flip.monitoring.status import availability, pause_caveat, server_view
 from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause
+from flip.wire.eligibility import ExclusionCause, is_drained
 from flip.wire.impairments import Point
 
 
@@ -127,13 +127,7 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
     system = reconciler.systems[name]
     if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
         yield f"{name} has been undrained meanwhile"
-    is_candidate = node.config.id in reconciler.cluster_view.candidates(name).servers
-    # The placement still assigns data points to this drained node if no other can take them.
-    if system.wanted and (is_candidate or reconciler.cluster_view.keeps_unconfirmed(name)):
-        if node.config.systems[name].role_check:
-            yield f"this node is the primary of {name}, so switch the service over to a standby"
-        else:
-            yield f"no other node is eligible for {name}, so this node keeps serving it"
+    yield from _last_resort(node, name)
     if Phase.HELD in system.claims().values() and (reason := why_kept(node, name)):
         yield f"this node keeps serving {name} while {reason}"
     for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
@@ -141,6 +135,33 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
             yield f"{name}: the release of {datum} is failing: {system.holdings[datum].error}"
     if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)
+
+
+def _last_resort(node: NodeParts, name: str) -> Iterator[str]:
+    """Yield the reason if the placement falls back on a drained node: this one, or a peer."""
+    view = node.reconciler.cluster_view
+    system = node.config.systems[name]
+    candidates = view.candidates(name).servers
+    is_assigned = node.config.id in candidates or view.keeps_unconfirmed(name)
+    keeps_serving = is_assigned and bool(node.reconciler.systems[name].wanted)
+    drained = _drained_peers(node, name)
+    goes_to_drained_peer = bool(system.data) and not candidates.isdisjoint(drained)
+    if keeps_serving and system.role_check:
+        yield f"this node is the primary of {name}, so switch the service over to a standby"
+    elif drained and (keeps_serving or goes_to_drained_peer):
+        yield (
+            f"no other node is eligible for {name}, because {describe_drained(drained)} too, so a"
+            " drained node serves it (run 'flip undrain' on a node that should serve)"
+        )
+    elif keeps_serving:
+        yield f"no other node is eligible for {name}, so this node keeps serving it"
+
+
+def _drained_peers(node: NodeParts, name: str) -> list[str]:
+    """Return the running peers that an operator has drained for a system."""
+    roster = node.membership.roster
+    running = node.reconciler.cluster_view.eligibility_states(name).keys() - {node.config.id}
+    return [id for id in sorted(running) if is_drained(roster[id].record, name)]
 
 
 def _outdated(node: NodeParts, name: str) -> Iterator[str]:
@@ -194,6 +215,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     """Yield what has yet to happen; the expensive verdict comes last."""
     if handover.stage is not HandoverStage.SERVED:
         yield _awaited_step(node, handover)
+    yield from _drained_owners(node, names)
     # State hooks and notify scripts count: they often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
         if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
@@ -208,6 +230,15 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
             yield f"other nodes to serve {few(unserved, NAMED)}"
         elif held_twice := verdict[name]["twice"]:
             yield f"the split brain of {few(held_twice, NAMED)} to end"
+
+
+def _drained_owners(node: NodeParts, names: Sequence[str]) -> Iterator[str]:
+    """Yield the handovers that drained peers have yet to begin."""
+    for name in names:
+        for id in _drained_peers(node, name):
+            claims = server_view(node, node.membership.roster[id]).claims.get(name, {})
+            if Phase.HELD in claims.values():
+                yield f"{id}, which is drained too, to hand {name} over (see 'flip status' there)"
 
 
 def _awaited_step(node: NodeParts, handover: HandoverProgress) -> str:

@@ -240,6 +240,11 @@ def state_without_setting(record: Record | None, system: str) -> EligibilityStat
     return state
 
 
+def is_drained(record: Record | None, system: str) -> bool:
+    """Return whether an operator has drained a member; False if a worse state hides that."""
+    return state_without_setting(record, system) is EligibilityState.DRAINED
+
+
 def check_penalty(record: Record | None, system: str) -> int:
     """Return the sum of the penalties of a member's failing checks."""
     return penalties(record).get(system, 0) % SETTING_PENALTY

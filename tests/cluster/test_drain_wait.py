@@ -9,6 +9,7 @@ from flip.control import client
 from flip.errors import RequestRefused
 from flip.monitoring import impairments
 from flip.simulation.distributions import Uniform
+from flip.wire.eligibility import ExclusionCause
 from flip.wire.impairments import Defects
 from tests.cluster.case import holdings, larger
 from tests.cluster.command_line_case import NOT_SERVED, UNKNOWN, CommandLineCase
@@ -72,6 +73,45 @@ class DrainWaitTests(CommandLineCase):
             self.fault("drain n1,n2")
             self.drain(NOT_SERVED, "no other node is eligible")
 
+    def test_handover_to_a_drained_node_fails_and_names_it(self):
+        for type in ("failover", "shard", "replicate"):
+            self.start(type=type)
+            self.fault("drain n0")
+            self.fault("kill n2", 15)
+            self.assertEqual(self.on("n1", "drain --wait"), NOT_SERVED, type)
+            last_error = self.err.getvalue().splitlines()[-2]
+            self.assertIn("n0 is drained", last_error)
+            self.assertIn("'flip undrain'", last_error)
+
+    def test_drained_node_that_would_not_take_over_is_named_too(self):
+        self.start(type="failover")
+        self.fault("drain n1,n2")
+        self.drain(NOT_SERVED, "n1, n2 are drained")
+
+    def test_drained_peer_is_no_obstacle_beside_one_that_waits_for_failback(self):
+        self.start(type="failover", failback="manual")
+        self.fault("drain n1")
+        self.fault("restart n2", 30)
+        peer = self.request("n0", "status")["members"]["n2"]
+        self.assertEqual(peer["systems"]["ip"]["standing"], "returned")
+        self.drain(0)
+        self.assertEqual(holdings(self.world)["n2"], DATA)
+
+    def test_peer_with_a_host_setting_counts_as_drained_only_if_it_is(self):
+        self.start(type="failover")
+        for id in ("n1", "n2"):
+            reconciler = self.world[id].node.parts.reconciler
+            reconciler.eligibility.add(ExclusionCause.SETTING, ["ip"])
+        self.fault("drain n2")
+        self.drain(NOT_SERVED, "because n2 is drained")
+
+    def test_slow_release_by_a_drained_peer_is_awaited(self):
+        self.start()
+        self.world["n1"].hook_time = Uniform(9, 9)
+        self.on("n1", "drain")
+        self.drain(0)
+        self.assertEqual(holdings(self.world)["n2"], DATA)
+
     def test_every_blocked_or_unfinished_system_is_named(self):
         description = larger(3, 6)
         systems = description["cluster"]["system"]
@@ -86,7 +126,7 @@ class DrainWaitTests(CommandLineCase):
         for id in ("n1", "n2"):
             self.on(id, "drain wk")
             self.world[id].hook_time = Uniform(9, 9)
-        self.drain(NOT_SERVED, "serving it; the handover of ip has not finished")
+        self.drain(NOT_SERVED, "); the handover of ip has not finished")
 
     def test_only_a_paused_owner_is_reported_as_unverified(self):
         self.start(type="failover")
