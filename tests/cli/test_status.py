@@ -59,6 +59,13 @@ class ShowTests(SynchronousTestCase):
         assert_that(lines[4], equal_to(""))
         assert_that(lines[5], starts_with("NODE "))
 
+    def test_quorum_counts_the_witness_only_if_it_can_break_a_tie(self) -> None:
+        self.status["witness"] = {"reached": True, "answered": {}, "trouble": None}
+        assert_that(self.line("flip1 is"), ends_with("(needs 2 of 3)"))
+        del self.status["members"]["flip2"]
+        needed = "(needs 2 of 2, or 1 and the witness)"
+        assert_that(self.line("flip1 is"), ends_with(f"has quorum {needed}"))
+
     def test_note_appears_if_the_installed_version_differs(self):
         self.status["version"] = "0.0.9"
         assert_that(self.line("note:"), starts_with("note: flip 0.1.0 is installed; run 'flip res"))

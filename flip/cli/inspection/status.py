@@ -26,6 +26,7 @@ import flip
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
+from flip.config.quorum import nodes_needed
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.check_status import checks_of, demotion, title
@@ -156,7 +157,7 @@ def _show_verdict(status: Status, page: Page) -> None:
 
 def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
     """Print this node's own state: quorum, witness, uptime, version and configuration."""
-    needed = f"(needs {status['quorum']} of {len(status['members'])})"
+    needed = f"(needs {_quorum_rule(status)})"
     quorum = Cell(f"has quorum {needed}", "green")
     if not status["in_touch"]:
         quorum = Cell(f"NO QUORUM {needed}: cannot acquire resources", "bold red")
@@ -186,6 +187,18 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
     for note in notes:
         page.paragraph(Cell("note:", "yellow"), note)
     page.line()
+
+
+def _quorum_rule(status: Status) -> str:
+    """Describe what this node must reach for quorum, itself included."""
+    servers = len(status["members"])
+    quorum = status["quorum"]
+    if status["witness"] is None:
+        return f"{quorum} of {servers}"
+    without_witness = nodes_needed(servers, quorum, witnessed=False)
+    with_witness = nodes_needed(servers, quorum, witnessed=True)
+    alternative = f", or {with_witness} and the witness" if with_witness < without_witness else ""
+    return f"{without_witness} of {servers}{alternative}"
 
 
 def _show_members(status: Status, silent: Container[str], page: Page) -> None:
