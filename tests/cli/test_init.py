@@ -159,6 +159,22 @@ class InitTests(CommandCase):
         self.assert_refused(THREE, "several interfaces (eth0, eth1)")
         assert_that(self.init(f"{THREE} --interface eth1"), equal_to(0))
 
+    def test_host_with_a_different_interface_name_is_told_to_omit_the_setting(self):
+        options = self.line()
+        self.move_to("192.0.2.2")
+        self.interfaces = ["ens18"]
+        self.assert_refused(options, 'delete "interface" from flip.json')
+
+    def test_host_that_lacks_the_interface_of_the_witness_is_told_to_replace_it(self):
+        assert_that(self.init(f"{PAIR} --witness fe80::1%eth0"), equal_to(0))
+        options = self.out.getvalue().removeprefix("flip init ")
+        self.move_to("192.0.2.2")
+        self.interfaces = ["ens18"]
+        self.assert_refused(options, "not link-local")
+
+    def test_first_host_is_told_to_correct_an_unknown_interface(self):
+        self.assert_refused(f"{THREE} --interface eth9", "Correct the name")
+
     def test_invalid_options_are_refused(self):
         for options, reason in (
             ("", "specify each node"),
@@ -169,6 +185,10 @@ class InitTests(CommandCase):
             (f"{PAIR} --vip www", "expected an IPv4 or IPv6 address"),
             (f"{PAIR} --vip 192.0.2.10", "would be invalid"),
             (f"{PAIR} --vip 192.0.2.2", "needs its own address"),
+            (f"{PAIR} --vip 2001:db8::10 --witness 2001:DB8:0::10", "needs its own address"),
+            (f"{PAIR} --vip fe80::10 --witness fe80::10%eth0", "needs its own address"),
+            (f"{PAIR} --witness 192.0.2.2", "must be outside the cluster"),
+            (f"{PAIR} --witness gateway", "expected an IPv4 or IPv6 address"),
             (f"{PAIR} --port 0", "from 1 to 65535"),
             (f"{THREE} --witness 192.0.2.7", "only for two nodes"),
             ("--from x", "no invitation"),

@@ -126,7 +126,7 @@ def run(args: argparse.Namespace) -> int:
         # Every check precedes `write`, so that a refusal leaves no files behind.
         config = _validated(file, settings, key)
         remarks = _reviewed_scripts(config) if is_imported else []
-        _check_interfaces(config, imported=is_imported)
+        _check_interfaces(config, imported=is_imported, invited=args.invitation is not None)
         _check_script_users(config, has_flag=args.script_users)
         _check_leases(config)
         find_hooks(config, os.environ.get("PATH", os.defpath))  # raises if a program is missing
@@ -327,23 +327,31 @@ def _interfaces(config: Config) -> dict[str, str]:
     }
 
 
-def _check_interfaces(config: Config, imported: bool) -> None:
+def _check_interfaces(config: Config, imported: bool, invited: bool = False) -> None:
     """Refuse a configuration that names an interface that this host lacks."""
-    named = {*_interfaces(config).values()}
+    zones: set[str] = set()
     if config.witness is not None:
         # A link-local address names its interface after "%".
-        named |= {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
+        zones = {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
     present = [name for _, name in socket.if_nameindex()]
-    if missing := sorted(named.difference(present)):
+    missing = sorted({*_interfaces(config).values(), *zones}.difference(present))
+    if not missing:
+        return
+    if imported:
+        remedy = "Import again, with the files of all nodes in the order of --node"
+    elif invited:
         remedy = (
-            "Import again, with the files of all nodes in the order of --node"
-            if imported
-            else "The name must be the same on all hosts: rename the interface, or start over with"
-            " --interface NAME"
+            'On the first host, delete "interface" from flip.json, so that each host uses the one'
+            " in the VIP's subnet."
         )
-        raise UnusableOption(
-            f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. {remedy}"
-        )
+        if not zones.isdisjoint(missing):
+            remedy += " Also give the witness an address that is not link-local."
+        remedy += " Then copy flip.json and flip.key to this host, with the same owner and mode"
+    else:
+        remedy = "Correct the name"
+    raise UnusableOption(
+        f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. {remedy}"
+    )
 
 
 def _reviewed_scripts(config: Config) -> list[str]:

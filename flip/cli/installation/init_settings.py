@@ -98,7 +98,8 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
             "specify each node with --node ID=IP, and each VIP with --vip IP or unit with --unit"
         )
     nodes = read_nodes(args.node)
-    vips = _read_vips(args.vip or (), taken=(*nodes.values(), *(args.witness or ())))
+    witness_ips = [_witness_address(option) for option in args.witness or ()]
+    vips = _read_vips(args.vip or (), taken=(*nodes.values(), *witness_ips))
     port = PORT if args.port is None else args.port
     name = SERVICE if args.unit else SYSTEM
     servers = {id: {"ip": ip, "port": port, "systems": [name]} for id, ip in nodes.items()}
@@ -210,6 +211,17 @@ def _vip_address(option: str) -> str:
         return str(ip_interface(option).ip)
     except ValueError:
         raise UnusableOption(f"--vip {shown(option)}: expected an IPv4 or IPv6 address") from None
+
+
+def _witness_address(option: str) -> str:
+    """Return the address of a witness in canonical notation, without its zone."""
+    without_zone, _, _ = option.partition("%")
+    try:
+        return str(ip_address(without_zone))
+    except ValueError:
+        raise UnusableOption(
+            f"--witness {shown(option)}: expected an IPv4 or IPv6 address"
+        ) from None
 
 
 def _detect_interface(vip: str) -> str:
