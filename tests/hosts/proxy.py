@@ -148,8 +148,12 @@ class GuideCase(ClusterCase):
 
     def patch(self):
         pings = Pings(self.network, [VIP])
+        self.type(self.lb1, "# before the drain")
         self.type(self.lb1, "flip drain")
         self.wait_until_served_by(self.lb2)
+        wait_until(
+            lambda: "lb1 is drained" in self.lb2.attempt("flip health").stdout, "lb2 names lb1"
+        )
         self.type(self.lb1, "full-upgrade")
         self.lb1.shut_down("reboot")
         self.revive(self.lb1)
