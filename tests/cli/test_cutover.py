@@ -68,7 +68,7 @@ class CutoverCase(CommandCase):
         self.patch(daemons.FlipDaemon, "is_running", lambda _: "flip" in self.running)
         self.patch(preflight, "listed", lambda: SimpleNamespace(addresses=self.addresses, links={}))
         self.patch(preflight.CutoverScope, "_runs_flip", lambda _, id: id in self.nodes)
-        self.patch(daemons.FlipDaemon, "awaited", lambda *_: self.awaited)
+        self.patch(daemons.FlipDaemon, "awaited", lambda daemon, points: self.awaited)
         self.patch(checklist, "listed", lambda: self.table)
         self.patch(checklist, "_keepalived", lambda: self.keepalived)
         self.patch(checklist, "rehearse", self.rehearse)
