@@ -134,7 +134,8 @@ class AddressMaintainer:
         def renewed(errors: Sequence[AddressError | None]) -> None:
             if any(errors):  # the results differ, so each data point needs a term of its own
                 for held in group.each:
-                    if held.term is term:
+                    is_held = self._managed.by_point.get(held.point) is held
+                    if is_held and held.term is term:
                         self._managed.ungroup(held)
                         held.term = LifetimeTerm(term.ends)
                 self._renewed(errors, [(held, valid) for held in group.each], now)

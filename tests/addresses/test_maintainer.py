@@ -143,6 +143,18 @@ class KernelLeaseTests(ProviderCase):
         self.pass_time(1)
         assert_that(self.problems[-1], equal_to(None))
 
+    def test_release_during_a_refused_renewal_does_not_stop_the_renewals(self) -> None:
+        self.run_call("alive", "10.0.0.1")
+        self.run_call("alive", "10.0.0.2")
+        self.kernel.refused[on("10.0.0.2")] = EPERM
+        self.kernel.slow = 0.5
+        self.pass_time(1)  # their joint renewal is now in flight
+        self.kernel.refused.clear()
+        self.kernel.slow = 0.0
+        self.run_call("down", "10.0.0.1")
+        self.pass_time(5)
+        assert_that(self.managed.is_valid(on("10.0.0.2"), self.clock.seconds()))
+
     def test_renewal_in_progress_does_not_undo_a_release(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.slow = 0.3
