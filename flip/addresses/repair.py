@@ -121,11 +121,13 @@ class Repair:
         now = self._clock.seconds()
         expired: list[Point] = []
         waits: dict[float, list[Point]] = {}
+        counted: set[Point] = set()  # addresses that vanish together count as one removal
         unreported: list[Address] = []
         for address in vanished:
             held = self._managed.owner(address)
-            if held is None or address not in held.missing:
+            if held is None or address not in held.missing or held.point in counted:
                 continue
+            counted.add(held.point)
             link = self._kernel.links().get(held.assignment.interface)
             if self._maintainer.has_expired(held, now):
                 expired.append(held.point)
@@ -139,7 +141,7 @@ class Repair:
         self._maintainer.expire(expired)
         for pause, points in waits.items():
             self._timers.start(pause, partial(self._maintainer.renew, points))
-            for point in dict.fromkeys(points):
+            for point in points:
                 self._observer.vanished(point)
 
     def _pause(self, point: Point, now: float) -> float:

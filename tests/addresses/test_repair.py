@@ -43,6 +43,16 @@ class RemovedTests(ProviderCase):
         assert_that([len(self.kernel.batches), len(self.notes)], equal_to([1, 1]))
         assert_that(self.kernel.ips(), has_length(2))
 
+    def test_removal_of_a_whole_group_counts_once(self) -> None:
+        members = [f"10.0.1.{host}" for host in range(1, 9)]
+        self.run_call("alive", "group", *members)
+        for ip in members:
+            self.kernel.remove(on(ip))
+        self.pass_time(0.5, 0.1)
+        self.kernel.remove(on(members[0]))
+        self.pass_time(0.3, 0.1)
+        assert_that(self.kernel.ips(), has_length(10))
+
     def test_repeated_removals_back_off_and_are_reported_once_a_minute(self) -> None:
         additions = 0
         for _ in range(600):
