@@ -12,12 +12,12 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from flip.cli.local_nodes import STATUS_TIMEOUT, answering_sockets, files_here
+from flip.cli.local_nodes import STATUS_TIMEOUT, answering_sockets
 from flip.config import Config
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
@@ -31,7 +31,9 @@ from flip.consensus.base import base_of
 from flip.consensus.revision import Revision, Values, decode, encode, local, shared
 from flip.consensus.successors import with_file
 from flip.control import client
+from flip.control.socket_discovery import directories, discover
 from flip.errors import ConfigError, FlipError
+from flip.process.preflight import is_listening
 
 FILE_ALONE = "computed from the file alone"
 
@@ -60,12 +62,28 @@ class _LocalNode(NamedTuple):
     is_node_file: bool
 
 
+class _StateDirectory(NamedTuple):
+    """A directory in which a node may keep its state; for `is_node_file`, see `_LocalNode`."""
+
+    id: str
+    path: Path
+    is_node_file: bool
+
+
+class _RunningNode(NamedTuple):
+    """The paths that a running node reports; `state_dir` is None if it reports none."""
+
+    file: str
+    state_dir: Path | None
+
+
 def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     """Combine a file with the revision of a node on this host that is in the same cluster.
 
     Without such a node, return `config` as it is.
     """
-    for id, state, is_node_file in _local_nodes(path, file):
+    places = _state_directories(path, file)
+    for id, state, is_node_file in _local_nodes(path, places):
         revision = decode(state.document)
         servers = layout(revision.file).servers
         # One server with the same ID and address is enough, because the file may be edited.
@@ -82,16 +100,44 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
                 revision = with_file(revision, encode(revision), wanted)
             source = f"revision {state.number} from node {id}{explanation}"
             return _cluster(path, file, revision, source)
-    return PlacedCluster(config, file, f"{FILE_ALONE}; no local node has a revision")
+    reason = "no local node has a revision"
+    if barrier := _barrier(place.path / AGREEMENT for place in places):
+        reason = f"this user may not read {barrier}, which may hold a revision"
+    return PlacedCluster(config, file, f"{FILE_ALONE}; {reason}")
 
 
 def running_node(path: str, cluster: PlacedCluster) -> Path | None:
     """Return the control socket of a node on this host that has exactly this configuration."""
-    for control in dict.fromkeys([*answering_sockets(), *_sockets_in_file(path)]):
+    for control in _sockets(path):
         with suppress(FlipError, LookupError, TypeError):  # it hangs, or is too old
             answer = client.request(control, "config", timeout=STATUS_TIMEOUT)
             if _is_same(cluster, answer["revision"], answer["file"]):
                 return control
+    return None
+
+
+def forbidden_socket(path: str) -> Path | None:
+    """Return a control socket, or a directory of them, that this user may not open."""
+    user = os.geteuid()
+    places = directories(os.environ, user)
+    in_file = [*_sockets_in_file(path)]
+    for control in filter(os.path.exists, [*in_file, *discover(places, user).silent]):
+        try:
+            is_listening(control)
+        except OSError as error:
+            if isinstance(error, PermissionError):
+                return control
+    return _barrier([*in_file, *(place / "any.sock" for place in places)])
+
+
+def _barrier(paths: Iterable[Path]) -> Path | None:
+    """Return the first directory that hides one of `paths`, because this user may not search it."""
+    for path in paths:
+        try:
+            os.stat(path)
+        except OSError as error:
+            if isinstance(error, PermissionError):
+                return next(filter(os.path.exists, path.parents), path)
     return None
 
 
@@ -105,8 +151,14 @@ def _is_same(cluster: PlacedCluster, revision: int, file: Values) -> bool:
     return revision == cluster.config.revision and not ours.isdisjoint(theirs)
 
 
+def _sockets(path: str) -> list[Path]:
+    """Return the control sockets on this host that may answer this user."""
+    in_file = filter(os.path.exists, _sockets_in_file(path))
+    return [*dict.fromkeys([*answering_sockets(), *in_file])]
+
+
 def _sockets_in_file(path: str) -> Iterator[Path]:
-    """Yield the existing sockets that a file names; discovery misses those of other sessions."""
+    """Yield the socket paths that a file names; discovery misses those of other sessions."""
     if not os.path.isfile(path):  # a pipe can be read only once
         return
     with suppress(ConfigError):
@@ -116,8 +168,7 @@ def _sockets_in_file(path: str) -> Iterator[Path]:
             if located is None:
                 continue
             _, paths = located
-            if os.path.exists(paths.control):
-                yield paths.control
+            yield paths.control
 
 
 def local_configs(path: str, file: Values) -> Iterator[Config]:
@@ -125,7 +176,7 @@ def local_configs(path: str, file: Values) -> Iterator[Config]:
 
     :raises ConfigError: one is invalid.
     """
-    for id, state, _ in _local_nodes(path, file):
+    for id, state, _ in _local_nodes(path, _state_directories(path, file)):
         settings = decode(state.document).cluster_settings()
         if id in settings["servers"]:  # otherwise, the node has been removed
             yield assemble(path, settings, id=id, needs_socket=False)
@@ -173,32 +224,58 @@ def _assembled(path: str, settings: Values) -> Config:
     return assemble(path, settings, id=next(iter(settings["servers"])), needs_socket=False)
 
 
-def _local_nodes(path: str, file: Values) -> Iterator[_LocalNode]:
-    """Yield those of the file's servers, and of the running nodes, that have a revision here.
+def _running_nodes(path: str) -> dict[str, _RunningNode]:
+    """Return the nodes that answer on this host, by ID."""
+    nodes = {}
+    for control in _sockets(path):
+        with suppress(FlipError, LookupError, TypeError):  # it hangs, or is not a node
+            status = client.request(control, "status", timeout=STATUS_TIMEOUT)
+            # The state database is in `state_dir`, unless the node keeps it in memory.
+            database = Path(status.get("journal", {}).get("path") or "")
+            state_dir = database.parent if database.is_absolute() else None
+            nodes[status["id"]] = _RunningNode(status["config"]["path"], state_dir)
+    return nodes
 
-    A running node that is also in the file can be yielded twice.
+
+def _state_directories(path: str, file: Values) -> list[_StateDirectory]:
+    """Return where the file's servers, and the running nodes, may keep their state on this host.
+
+    The default `state_dir` depends on the user and the environment, and those of a node need not
+    be those of this command.
     """
-    running = files_here()  # the path of each running node's file, by ID
+    running = _running_nodes(path)
     given = Document(dict(file), faults=(), mode=OWNERS_ONLY)
     # Each is a node's ID, with the path and content of a file that may name its state directory.
     candidates = [(id, path, given) for id in file["servers"]]
-    for id, node_file in running.items():
+    for id, node in running.items():
         with suppress(ConfigError):
-            candidates.append((id, node_file, read_document(node_file)))
+            candidates.append((id, node.file, read_document(node.file)))
     # Running nodes come first, because they have the latest revision.
     candidates.sort(key=lambda candidate: candidate[0] not in running)
+    found = [(id, node.state_dir) for id, node in running.items() if node.state_dir]
     for id, node_file, document in candidates:
-        located = locate(node_file, document, id, needs_socket=False)
-        if located is None:
-            continue
-        _, paths = located
-        if not os.path.lexists(paths.state_dir / AGREEMENT):
+        as_user = locate(node_file, document, id, needs_socket=False)
+        # The system service has the default paths of root.
+        as_service = locate(node_file, document, id, environ={}, user=0, needs_socket=False)
+        for _, paths in filter(None, (as_user, as_service)):
+            found.append((id, paths.state_dir))
+    resolved = Path(path).resolve()
+    using_path = {id for id, node in running.items() if Path(node.file).resolve() == resolved}
+    return [
+        _StateDirectory(id, state_dir, is_node_file=id in using_path)
+        for id, state_dir in dict.fromkeys(found)
+    ]
+
+
+def _local_nodes(path: str, places: Iterable[_StateDirectory]) -> Iterator[_LocalNode]:
+    """Yield the node of each directory that has a revision."""
+    for id, state_dir, is_node_file in places:
+        if not os.path.lexists(state_dir / AGREEMENT):
             continue
         try:
-            state = stored(node_file, paths.state_dir, fresh=str)  # unused, as the state exists
+            state = stored(path, state_dir, fresh=str)  # unused, as the state exists
         except ConfigError as error:
             print(f"warning: {error.problems[0].message}", file=sys.stderr)
             continue
         if state.number:  # 0 until the first revision
-            uses_path = id in running and Path(running[id]).resolve() == Path(path).resolve()
-            yield _LocalNode(id, state, is_node_file=uses_path)
+            yield _LocalNode(id, state, is_node_file)

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
+from flip.alarms import AlarmCode
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import changes, obstacles, own_obstacles
@@ -48,6 +49,7 @@ from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.exclusive.lease import majority
 from flip.log import few
 from flip.membership.roster import Roster
+from flip.monitoring import address_status
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.status import server_view
 from flip.reconfiguration import effects
@@ -391,15 +393,22 @@ class ConfigCommands:
         """Predict the owners after each of `scenarios`, which are lists of nodes that fail.
 
         :returns: `outcomes`, a `FailureOutcome` for each; this node's `id` and active `revision`;
-            `absent`, the members that are down already; and `differing`, those that run a
-            different configuration.
-        :raises CannotAgree: this node does not know the state of the cluster.
+            `absent`, the members that are down already; `differing`, those that run a different
+            configuration; `gossip_lost`, whether the absent peer is running; and `yielded`, the
+            data points left to that peer, by system. A node that does not know the state of the
+            cluster returns only `id` and the reason, as `obstacle`.
         """
         scenarios = request.get("scenarios")
         valid = isinstance(scenarios, list) and all(map(_is_id_list, scenarios))
         if not (scenarios and valid and len(scenarios) <= MOST_SCENARIOS):
             raise BadRequest(f"'scenarios' must have 1 to {MOST_SCENARIOS} lists of node IDs.")
-        return Deferred.fromCoroutine(self._plan(scenarios))
+        return Deferred.fromCoroutine(self._plan_or_obstacle(scenarios))
+
+    async def _plan_or_obstacle(self, scenarios: list[list[str]]) -> Answer:
+        try:
+            return await self._plan(scenarios)
+        except CannotAgree as error:  # its summary is about a change, and a plan makes none
+            return {"id": self._node.parts.config.id, "obstacle": error.details}
 
     async def _plan(self, scenarios: list[list[str]]) -> Answer:
         parts = self._node.parts
@@ -432,18 +441,26 @@ class ConfigCommands:
         outcomes = preview_failures(
             cluster, scenarios, witnessed=witnessed, confirmed=len(roster.confirmed)
         )
+        alarm_codes = {alarm.code for alarm in address_status.alarms(parts)}
         return {
             "id": config.id,
             "revision": config.revision,
             "absent": [id for id in config.servers if id not in present],
             "differing": [id for id in records if records[id].config_digest != config.digest],
+            "gossip_lost": AlarmCode.ADDRESS_YIELDED in alarm_codes,
+            "yielded": address_status.yielded(parts),
             "outcomes": await in_thread(list, outcomes),
         }
 
     def _require_ready(self) -> None:
         parts = self._node.parts
-        if not (parts.membership.has_quorum and parts.membership.ready):
-            raise CannotAgree(f"{parts.config.id} has no quorum, or is still starting.")
+        if not parts.membership.has_quorum:
+            raise CannotAgree(
+                f"{parts.config.id} has no quorum, so nothing would move now, except among nodes"
+                " that have a quorum without it."
+            )
+        if not parts.membership.ready:
+            raise CannotAgree(f"{parts.config.id} is still starting.")
 
     def drop_key(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Revoke every key except the current one, after a rotation has completed.

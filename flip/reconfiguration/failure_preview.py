@@ -6,7 +6,7 @@ A failure is previewed as a change that keeps the configuration and has fewer no
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from flip.allocation import Plan
 from flip.config import System
@@ -15,8 +15,20 @@ from flip.reconfiguration.assumptions import forecast_of
 from flip.reconfiguration.effects import Proposal
 from flip.reconfiguration.predicted_placement import PredictedPlacement, predict_placement
 from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, eligibility_state, exclusion_cause, penalties
+from flip.wire.messages import Record
 
 NO_QUORUM = "there would be no quorum"
+DEMOTED = "a failing check gives it a penalty"
+
+
+class LastResort(NamedTuple):
+    """A node that holds data points of a system only because no better node is left."""
+
+    system: str
+    id: str
+    data: list[str]
+    reason: str
 
 
 class FailureOutcome(TypedDict):
@@ -29,6 +41,7 @@ class FailureOutcome(TypedDict):
     owners: Plan
     unserved: dict[str, dict[str, str]]
     uncertain: list[str]
+    last_resorts: list[LastResort]
 
 
 def preview_failures(
@@ -65,6 +78,11 @@ def preview_failures(
             owners={name: placed.by_owner for name, placed in placements.items()},
             unserved={name: dict(placed.unserved) for name, placed in placements.items()},
             uncertain=[name for name, placed in placements.items() if not placed.certain],
+            last_resorts=[
+                last_resort
+                for name, placed in placements.items()
+                for last_resort in _last_resorts(cluster, name, placed)
+            ],
         )
         held = {
             (name, datum): dict.fromkeys(owners, Phase.HELD)
@@ -72,6 +90,25 @@ def preview_failures(
             for datum, owners in placed.owners.items()
         }
         cluster = cluster._replace(held=held)
+
+
+def _last_resorts(cluster: Proposal, name: str, placed: PredictedPlacement) -> Iterator[LastResort]:
+    """Yield the owners of the data points that have no healthy, undrained owner."""
+    reasons = {id: _impairment(cluster.records.get(id), name) for id in placed.by_owner}
+    data_by_owner: dict[str, list[str]] = {}
+    for datum, owners in placed.owners.items():
+        if all(reasons[id] for id in owners):
+            for id in owners:
+                data_by_owner.setdefault(id, []).append(datum)
+    for id, data in data_by_owner.items():
+        yield LastResort(name, id, data, reasons[id])
+
+
+def _impairment(record: Record | None, system: str) -> str:
+    """Return why a node ranks behind healthy, undrained ones; empty if it does not."""
+    if record is not None and eligibility_state(record, system) >= EligibilityState.DRAINED:
+        return exclusion_cause(record, system).message
+    return DEMOTED if penalties(record).get(system) else ""
 
 
 def _without_quorum(cluster: Proposal, system: System) -> PredictedPlacement:

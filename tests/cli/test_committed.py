@@ -1,13 +1,21 @@
 """`flip plan` and `flip simulate` with the committed placement of a local node."""
 
 import json
+import os
+import socket
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 from hamcrest import assert_that, contains_string, equal_to, not_
 
+from flip.cli import committed
+from flip.config.paths import Paths
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.consensus.revision import encode, first, shared
 from flip.consensus.successors import with_file
+from flip.control import client
+from flip.errors import RequestRefused
 from tests.cli.case import CommandCase
 from tests.cluster.case import larger
 from tests.reconfiguration.case import data_of, with_data
@@ -62,3 +70,91 @@ class CommittedTests(CommandCase):
         assert_that(answer["placement"], contains_string("revision 2"))
         owners = {one["datum"]: one["owners"][0] for one in answer["data"]}
         assert_that(owners, equal_to(self.revision.homes["ip"]))
+
+    def text(self):
+        return " ".join(self.output("plan").split())
+
+    def use_default_state_dir(self, of_service):
+        """Run as an ordinary user, whose default `state_dir` is not that of the system service."""
+        del self.description["state_dir"]
+        self.patch(os, "geteuid", lambda: 1234)
+        self.patch(
+            Paths, "_state_dir", lambda paths: self.state / "user" if paths._user else of_service
+        )
+
+    def run_node(self, journal):
+        status = {"id": "n0", "config": {"path": self.write()}, "journal": {"path": journal}}
+
+        def request(path, command, **fields):
+            if command != "status":
+                raise RequestRefused("Unknown command")
+            return status
+
+        self.patch(committed, "answering_sockets", lambda: [Path("n0")])
+        self.patch(client, "request", request)
+
+    def test_service_user_finds_the_revision_of_the_stopped_service(self):
+        self.use_default_state_dir(of_service=self.state)
+        assert_that(self.owners(), equal_to(self.revision.homes["ip"]))
+
+    def test_revision_of_a_node_with_a_different_environment_is_found(self):
+        self.use_default_state_dir(of_service=self.state / "service")
+        self.run_node(str(self.state / "journal.db"))
+        assert_that(self.owners(), equal_to(self.revision.homes["ip"]))
+
+    def test_database_in_memory_does_not_make_the_working_directory_a_state_dir(self):
+        self.use_default_state_dir(of_service=self.state / "service")
+        self.path = self.path.absolute()
+        self.run_node(":memory:")
+        self.addCleanup(os.chdir, os.getcwd())
+        os.chdir(self.state)
+        assert_that(self.text(), contains_string("no local node has a revision"))
+
+    def deny(self, directory):
+        """Make a directory unsearchable, even for root."""
+        stat = os.stat
+
+        def checked(path, **options):
+            if directory in Path(path).parents:
+                raise PermissionError
+            return stat(path, **options)
+
+        self.patch(os, "stat", checked)
+        self.patch(os, "lstat", lambda path: checked(path, follow_symlinks=False))
+
+    def test_hidden_state_is_not_said_to_have_no_revision(self):
+        self.deny(self.state.parent)
+        assert_that(self.text(), contains_string("alone; this user may not read"))
+
+    def expect_denial(self, path):
+        with patch.object(socket.socket, "connect", side_effect=PermissionError):
+            text = self.text()
+        assert_that(text, contains_string(f"may not open {path}, "))
+        assert_that(text, contains_string("with sudo"))
+
+    def runtime_directory(self):
+        directory = TemporaryDirectory(dir="/tmp")
+        self.addCleanup(directory.cleanup)
+        return Path(directory.name)
+
+    def test_forbidden_socket_is_named_with_the_remedy(self):
+        control = self.runtime_directory() / "n0.sock"
+        with socket.socket(socket.AF_UNIX) as stale:
+            stale.bind(str(control))
+        os.environ["FLIP_RUNTIME_DIR"] = str(control.parent)
+        assert_that(self.text(), contains_string("No node with this configuration answers"))
+        with patch.object(socket.socket, "connect", side_effect=OSError):
+            assert_that(self.text(), not_(contains_string("may not open")))
+        self.expect_denial(control)
+        os.environ["FLIP_RUNTIME_DIR"] = ""
+        self.description["control"] = str(control)
+        self.expect_denial(control)
+
+    def test_forbidden_socket_directory_is_named_with_the_remedy(self):
+        directory = self.runtime_directory()
+        self.deny(directory)
+        os.environ["FLIP_RUNTIME_DIR"] = str(directory)
+        self.expect_denial(directory)
+        os.environ["FLIP_RUNTIME_DIR"] = ""
+        self.description["control"] = str(directory / "{id}.sock")
+        self.expect_denial(directory)

@@ -222,6 +222,12 @@ class PlanTests(SynchronousTestCase):
         ]
         assert_that(self.err.getvalue().splitlines(), equal_to(expected))
 
+    def test_blank_names_are_ignored(self) -> None:
+        expected = self.lines("--down", "flip1")
+        self.out.seek(0)
+        self.out.truncate()
+        assert_that(self.lines("--down", "flip1, ", "--then-down", " ,"), equal_to(expected))
+
     def large(self) -> None:
         """Configure 20 servers, two of which do not list "ip", and 1,000 data points."""
         servers: dict[str, Any] = {

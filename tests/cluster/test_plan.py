@@ -10,20 +10,23 @@ from hamcrest import assert_that, contains_string, equal_to, not_
 from flip.cli import committed
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
+from flip.simulation.invariants import NoNeedlessMove, Served
+from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import holdings, larger
 from tests.cluster.command_line_case import CommandLineCase
+from tests.cluster.test_yielding import OWNER, STANDBY, described
 
 ASSUMED = "every other node is healthy"
+LAST_RESORT = "only as a last resort"
 
 
-class PlanTests(CommandLineCase):
+class PlanCase(CommandLineCase):
     """The command runs on the host of n2."""
 
     def launch(self, description):
         super().launch(description)
         self.description = description
         self.patch(committed, "answering_sockets", lambda: [Path("n2")])
-        self.patch(committed, "files_here", dict)
 
     def plan(self, line):
         self.out.seek(0)
@@ -34,6 +37,8 @@ class PlanTests(CommandLineCase):
     def text(self, line):
         return " ".join(self.plan(line).split())
 
+
+class PlanTests(PlanCase):
     def expect_truth(self, lost, **expected):
         planned = json.loads(self.plan(f"--json --down {lost}"))["ip"]
         for id in lost.split(","):
@@ -145,7 +150,64 @@ class PlanTests(CommandLineCase):
         self.world["n0"].reboot()
         self.world["n1"].reboot()
         self.world.run(10)
-        assert_that(self.text(""), contains_string("n2 has no quorum"))
+        text = self.text("")
+        assert_that(text, contains_string(ASSUMED))
+        assert_that(text, contains_string("Note: n2 has no quorum, so nothing would move now"))
+        assert_that(text, not_(contains_string("committed")))
+        self.plan("--json")
+        assert_that(self.err.getvalue(), contains_string("Note: n2 has no quorum"))
+
+    def test_starting_node_does_not_predict(self):
+        self.start(1)
+        self.patch(type(self.world["n2"].node.parts.membership), "ready", False)
+        assert_that(self.text(""), contains_string("Note: n2 is still starting"))
+
+    def test_unreadable_revision_is_not_called_a_different_one(self):
+        self.start(1)
+        self.description = larger(3, 2)
+        assert_that(self.flip("apply", self.write(), "--yes", "--socket", "n2"), equal_to(0))
+        assert_that(self.text(""), contains_string("this command could not read"))
+
+    def test_drained_next_owner_is_a_last_resort(self):
+        self.start(1, type="failover")
+        assert_that(self.text("--down n0"), not_(contains_string(LAST_RESORT)))
+        self.fault("drain n1", 1)
+        assert_that(self.text("--down n0"), not_(contains_string(LAST_RESORT)))
+        self.fault("drain n2", 1)
+        note = f"n0 down: ip: n1 would hold d0 {LAST_RESORT}: drained"
+        assert_that(self.text("--down n0"), contains_string(note))
+        self.expect_truth("n0", n1=["d0"])
+
+    def fail_next_owners(self, **check):
+        self.start(1, type="failover", check={"run": "a", **check})
+        for id in ("n1", "n2"):
+            self.world[id].check_faults.fails.add("ip")
+        self.world.run(10)
+
+    def test_unhealthy_next_owner_is_a_last_resort(self):
+        self.fail_next_owners()
+        note = f"n1 would hold d0 {LAST_RESORT}: the health check is failing"
+        assert_that(self.text("--down n0"), contains_string(note))
+        self.plan("--json --down n0")
+        assert_that(self.err.getvalue(), contains_string(note))
+        self.expect_truth("n0", n1=["d0"])
+
+    def test_demoted_next_owner_is_a_last_resort(self):
+        self.fail_next_owners(penalty=5)
+        assert_that(self.text("--down n0"), contains_string(f"{LAST_RESORT}: a failing check"))
+
+    def test_node_that_waits_for_failback_is_no_last_resort(self):
+        self.start(1, type="failover", failback="manual")
+        self.fault("drain n2", 1)
+        self.restart_node("n0")
+        assert_that(self.text("--down n1"), not_(contains_string(LAST_RESORT)))
+
+    def test_replica_beside_a_healthy_one_is_no_last_resort(self):
+        self.start(2, type="replicate")
+        self.world["n1"].node.parts.reconciler.eligibility.add(ExclusionCause.FLAPPING, ["ip"])
+        self.world.run(1)
+        assert_that(json.loads(self.plan("--json"))["ip"]["n1"], equal_to(["d0", "d1"]))
+        assert_that(self.text(""), not_(contains_string(LAST_RESORT)))
 
     def test_invalid_request_is_refused(self):
         self.start(1)
@@ -170,3 +232,32 @@ class PlanTests(CommandLineCase):
         self.launch(description)
         assert_that(self.text("--down n0,n1"), contains_string("a majority of its voters"))
         self.expect_truth("n0,n1")
+
+
+class LostGossipTests(PlanCase):
+    """Both nodes of a pair are running, but each counts the other as down."""
+
+    def setUp(self):
+        super().setUp()
+        # As in `PairCase`: these two assume that a partition also separates the clients.
+        self.patch(Served, "stepped", lambda *_: None)
+        self.patch(NoNeedlessMove, "hook_started", lambda *_: None)
+        self.launch(described())
+        self.world.network.arp_passes = True
+
+    def text_on(self, id):
+        self.patch(committed, "answering_sockets", lambda: [Path(id)])
+        return self.text("")
+
+    def test_both_nodes_say_that_the_peer_is_running(self):
+        self.world.cut_all()
+        self.world.run(10)
+        for id, peer in ((OWNER, STANDBY), (STANDBY, OWNER)):
+            assert_that(self.text_on(id), contains_string(f"counts {peer} as down, but it is"))
+        assert_that(self.text_on(STANDBY), contains_string(f"ip: {OWNER} serves 192.0.2.10"))
+        assert_that(self.text_on(OWNER), not_(contains_string("serves")))
+
+    def test_failed_peer_needs_no_note(self):
+        self.world[OWNER].reboot()
+        self.world.run(10)
+        assert_that(self.text_on(STANDBY), not_(contains_string("Note:")))

@@ -55,12 +55,14 @@ class PlanBasis(NamedTuple):
     :ivar live: whether a running node has predicted them from the state of the cluster.
     :ivar absent: the nodes that are down already.
     :ivar notes: for each scenario, the node's remarks about it.
+    :ivar warnings: the remarks that apply to all scenarios.
     """
 
     statement: str
     live: bool = False
     absent: frozenset[str] = frozenset()
     notes: Mapping[frozenset[str], Sequence[str]] = MappingProxyType({})
+    warnings: Sequence[str] = ()
 
 
 def add(subparsers: Any) -> None:
@@ -104,7 +106,7 @@ def run(args: argparse.Namespace) -> int:
         answer = _json(config, before, after) if then_down else _described(config, before.plan)
         print(json.dumps(answer, indent=2))
         # The remarks go to stderr, so that stdout is only JSON.
-        for note in basis.notes.get(after.down, ()):
+        for note in (*basis.warnings, *basis.notes.get(after.down, ())):
             print(f"Note: {note}", file=sys.stderr)
         print(f"State: {basis.statement}", file=sys.stderr)
         if config.revision:
@@ -139,10 +141,12 @@ def _print_plan(
         before, after = transition
         page.line()
         _print_moves(page, cluster.config, before, after, basis)
+    notes = [*basis.warnings]
     for case in cases:
-        for note in basis.notes.get(case.down, ()):
-            page.line()
-            page.paragraph(Cell("Note:", "bold yellow"), f"{_label(case, basis)}: {note}")
+        notes += [f"{_label(case, basis)}: {note}" for note in basis.notes.get(case.down, ())]
+    for note in notes:
+        page.line()
+        page.paragraph(Cell("Note:", "bold yellow"), note)
     page.line()
     page.paragraph(Cell("State:"), basis.statement)
     page.paragraph(Cell("Placement:"), f"{cluster.source}.")
@@ -159,15 +163,35 @@ def _scenarios(
         return _assumed(config, failures, "No node was asked.")
     control = running_node(args.config, cluster)
     if control is None:
-        return _assumed(config, failures, "No node with this configuration answers on this host.")
+        return _assumed(config, failures, _why_no_node(args.config))
     scenarios = [sorted(down) for down in failures]
     try:
         answer = client.request(control, "plan", timeout=ANSWER_TIMEOUT, scenarios=scenarios)
     except (ControlUnavailable, RequestRefused) as error:
         return _assumed(config, failures, f"The node on this host cannot tell: {error}")
-    if answer["revision"] != config.revision:
-        return _assumed(config, failures, f"{answer['id']} runs a different revision.")
-    return _predicted(config, failures, answer)
+    id = answer["id"]
+    if obstacle := answer.get("obstacle"):
+        assumed, basis = _assumed(config, failures, f"{id} does not know the cluster's state.")
+        warning = f"{obstacle} This plan is for a healthy cluster, not for the present one."
+        return assumed, basis._replace(warnings=[warning])
+    if answer["revision"] == config.revision:
+        return _predicted(config, failures, answer)
+    if config.revision:
+        return _assumed(config, failures, f"{id} runs a different revision.")
+    reason = f"{id} runs revision {answer['revision']}, which this command could not read."
+    return _assumed(config, failures, reason)
+
+
+def _why_no_node(path: str) -> str:
+    """Return why no running node with the configuration at `path` was found."""
+    from flip.cli.committed import forbidden_socket
+
+    if forbidden := forbidden_socket(path):
+        return (
+            f"This user may not open {forbidden}, so a node there cannot be asked. Run this"
+            " command as the node's user, or with sudo."
+        )
+    return "No node with this configuration answers on this host."
 
 
 def _assumed(
@@ -212,11 +236,26 @@ def _predicted(
     if differing := answer["differing"]:  # the nodes with a different configuration
         statement += f" Assumes that {few(differing)} will run this configuration too."
     absent = frozenset(answer["absent"])
-    return scenarios, PlanBasis(statement, live=True, absent=absent, notes=notes)
+    warnings = _gossip_warnings(answer)
+    return scenarios, PlanBasis(statement, live=True, absent=absent, notes=notes, warnings=warnings)
+
+
+def _gossip_warnings(answer: Mapping[str, Any]) -> list[str]:
+    """Return where a prediction is wrong because a pair has lost only its gossip (R12)."""
+    if not answer.get("gossip_lost"):
+        return []
+    peer = few(answer["absent"])
+    warnings = [
+        f"This plan counts {peer} as down, but it is running, and only gossip with it fails (alarm"
+        " address-yielded). Restore gossip before you rely on the plan."
+    ]
+    for name, data in answer["yielded"].items():
+        warnings.append(f"{name}: {peer} serves {few(data, 5)} now, and {answer['id']} does not.")
+    return warnings
 
 
 def _outcome_notes(outcome: Mapping[str, Any]) -> list[str]:
-    """Return remarks on the data points that a prediction leaves unserved or uncertain."""
+    """Return remarks on the data points that a prediction leaves unserved, at risk or uncertain."""
     notes = []
     for name, reasons in outcome["unserved"].items():
         by_reason: dict[str, list[str]] = {}
@@ -224,6 +263,8 @@ def _outcome_notes(outcome: Mapping[str, Any]) -> list[str]:
             by_reason.setdefault(reason, []).append(datum)
         for reason, data in by_reason.items():
             notes.append(f"{name}: no node would serve {few(data, 5)} ({reason}).")
+    for name, id, data, reason in outcome.get("last_resorts", ()):
+        notes.append(f"{name}: {id} would hold {few(data, 5)} only as a last resort: {reason}.")
     if uncertain := outcome["uncertain"]:
         notes.append(
             f"the owners in {few(uncertain)} are uncertain: they depend on timing, on a node that"
@@ -238,7 +279,8 @@ def _label(case: PlanScenario, basis: PlanBasis) -> str:
 
 def _ids(options: Sequence[str]) -> frozenset[str]:
     """Return the node IDs in the comma-separated values of a repeated option."""
-    return frozenset(name.strip() for option in options for name in option.split(",") if name)
+    names = (name.strip() for option in options for name in option.split(","))
+    return frozenset(name for name in names if name)
 
 
 def _json(config: Config, before: PlanScenario, after: PlanScenario) -> dict[str, Any]:
