@@ -111,11 +111,117 @@ class LinksMemory(Memory, frozen=True):
     subnets: tuple[str, ...] = ()
 
 
+class _HostSettings:
+    """The part of `LinkMonitor` that finds obstacles and flaws in the host's settings and routes.
+
+    The arguments are those of `LinkMonitor`.
+
+    :ivar obstacles: the message of each system from which an obstacle excludes this node.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        systems: Mapping[str, System],
+        eligibility: Eligibility,
+        recovered: Callable[[str], None],
+        *,
+        events: ConditionLog,
+        alarm: ReportAlarm,
+        subnets: HostSubnets | None,
+    ) -> None:
+        self._kernel = kernel
+        self._systems = systems
+        self._eligibility = eligibility
+        self._recovered = recovered
+        self._events = events
+        self._alarm = alarm
+        self._subnets = subnets
+        self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else ())
+        self.obstacles: dict[str, str] = {}
+        self._flaws: dict[str, str] = {}  # the flaw of each system that has an alarm
+        # Two caches by system, which `check` fills and `switch` invalidates.
+        self._vips: dict[str, list[InterfaceVips]] = {}
+        self._needs: dict[str, list[RouteNeed]] | None = None
+
+    def switch(self, systems: Mapping[str, System]) -> None:
+        """Forget the systems that were removed; the next `check` examines the others."""
+        self._vips = {  # keep the cached VIPs of the unchanged systems
+            name: vips
+            for name, vips in self._vips.items()
+            if systems.get(name) is self._systems[name]
+        }
+        self._systems = systems
+        self._needs = None
+        for system in self.obstacles.keys() - systems.keys():
+            self.update_obstacle(system, None)
+        for system in self._flaws.keys() - systems.keys():
+            self._update_flaw(system, None)
+
+    def without_route(self, systems: Mapping[str, System]) -> set[str]:
+        """Return the systems of a future configuration for whose VIPs no route would exist."""
+        provided = {name: system for name, system in systems.items() if system.provider}
+        vips = {name: vips_by_interface(system) for name, system in provided.items()}
+        return {
+            name
+            for name, needs in route_needs(provided, vips).items()
+            if self._reply_routes.would_exclude(needs)
+        }
+
+    def check(self) -> None:
+        """Update each system's obstacle and flaw from the host's settings and routes."""
+        for name, system in self._systems.items():
+            if name not in self._vips:
+                self._vips[name] = vips_by_interface(system)
+        if self._needs is None:
+            self._needs = route_needs(self._systems, self._vips)
+        needs = self._needs
+        if self._subnets is not None:
+            self._subnets.survey([need for listed in needs.values() for need in listed])
+        for name, system in self._systems.items():
+            excluded = name in self.obstacles
+            no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
+            obstacles = map(self._kernel.setting_obstacle, self._vips[name])
+            self.update_obstacle(name, _first(obstacles) or no_route)
+            flaws = map(self._kernel.setting_flaw, self._vips[name])
+            route_flaw = self._reply_routes.flaw(system, needs[name])
+            self._update_flaw(name, _first(flaws) or route_flaw)
+
+    def _update_flaw(self, system: str, flaw: str | None) -> None:
+        """Raise a system's alarm for a flaw, or clear it for None."""
+        if flaw != self._flaws.pop(system, None):
+            self._alarm(AlarmCode.HOST_SETTING, f"{system}: {flaw}" if flaw else flaw, system)
+        if flaw is not None:
+            self._flaws[system] = flaw
+
+    def update_obstacle(self, system: str, obstacle: str | None) -> None:
+        """Exclude this node from a system because of an obstacle, or end that for None."""
+        if obstacle == self.obstacles.get(system):
+            return
+        if obstacle is not None:
+            self.obstacles[system] = obstacle
+            self._events.warn("link", f"{system}: {obstacle}")
+            self._eligibility.add(ExclusionCause.SETTING, (system,), message=obstacle)
+        else:
+            del self.obstacles[system]
+            self._eligibility.remove(ExclusionCause.SETTING, system)
+            if system in self._systems:
+                self._events.note(
+                    "link", f"{system}: the host's settings and routes suit its VIPs again"
+                )
+                self._recovered(system)
+
+
 class LinkMonitor:
     """A `flip.kernel.interface.AddressObserver` that derives eligibility from links and settings.
 
     A link that goes down counts after the longest `fall_after` of the system's checks of that link,
     or they could not ride out a flap. It counts as up at once; the checks impose `rise_after`.
+
+    The first `evaluate` starts the monitor, and another must follow each `switch`. After a graceful
+    restart, `resume` is called once. That is before the first `evaluate`, unless the kernel has
+    delivered its snapshot at once.
 
     :param systems: the systems that use this provider, by name.
     :param recovered: called with a system whose interface has recovered, so that failures during
@@ -138,75 +244,77 @@ class LinkMonitor:
     ) -> None:
         self._alarm = alarm
         self._systems = systems
-        self._ports: set[str] = set()  # interfaces with an alarm
         self._clock = clock
         self._kernel = kernel
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
         self._eligibility = eligibility
         self._recovered = recovered
         self._events = events
-        self._timers = Timers(clock)
-        self._initialized = False  # `evaluate` has run
-        self._resumed = False  # the previous run's state was restored before that
-        # The links. A problem is logged at once, but may cause an exclusion only after a delay.
-        self._known: dict[str, Link] = {}  # as of the last notification
-        self._lost: dict[str, float] = {}  # when each link that was up has gone down
-        self._problems: dict[str, tuple[str, float]] = {}  # as logged, with its start, by interface
-        self._causes: dict[tuple[str, str], str] = {}  # of exclusions, by system and interface
-        # The host's settings and routes.
-        self._vips: dict[str, list[InterfaceVips]] = {}  # by system, computed on first use
-        self._needs: dict[str, list[RouteNeed]] | None = None  # likewise
         self._subnets = subnets
-        self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else ())
-        self._obstacles: dict[str, str] = {}  # by system
-        self._flaws: dict[str, str] = {}  # by system
+        self._settings = _HostSettings(
+            clock,
+            kernel,
+            systems,
+            eligibility,
+            recovered,
+            events=events,
+            alarm=alarm,
+            subnets=subnets,
+        )
+        self._timers = Timers(clock)
+        self._evaluated = False  # `evaluate` has run
+        self._resumed_first = False  # `resume` ran before the first `evaluate`
+        # By interface. A problem is logged at once, but may cause an exclusion only after a delay.
+        self._links: dict[str, Link] = {}  # as of the last notification
+        self._lost_at: dict[str, float] = {}  # when a link that was up went down; starts the delay
+        self._logged_problems: dict[str, tuple[str, float]] = {}  # the message, and since when
+        self._ports: set[str] = set()  # the bridge and bond ports that have an alarm
+        # By system and interface: the message of each exclusion that is in force.
+        self._exclusions: dict[tuple[str, str], str] = {}
 
     def switch(self, systems: Mapping[str, System]) -> None:
-        """Apply a new configuration."""
+        """Apply a new configuration, and end the exclusions and alarms that it makes obsolete.
+
+        New systems and interfaces are not examined here: the caller must call `evaluate` later.
+        """
         self._interfaces = {name: interfaces(system) for name, system in systems.items()}
-        self._vips = {  # keep the cached VIPs of the unchanged systems
-            name: vips
-            for name, vips in self._vips.items()
-            if systems.get(name) is self._systems[name]
-        }
         self._systems = systems
-        self._needs = None
-        for system in self._obstacles.keys() - systems.keys():
-            self._update_obstacle(system, None)
-        for system in self._flaws.keys() - systems.keys():
-            self._update_flaw(system, None)
+        self._settings.switch(systems)
         for name in list(self._ports):
             self._report_port(name)
-        for system, name in list(self._causes):
+        for system, name in list(self._exclusions):
             if name not in self._interfaces.get(system, ()):
                 self._update_eligibility((system, name), None)
 
     def memory(self) -> LinksMemory:
         """Return the current state."""
         return LinksMemory(
-            causes=tuple((*key, cause) for key, cause in self._causes.items()),
-            problems=tuple((name, *problem) for name, problem in self._problems.items()),
-            obstacles=tuple(self._obstacles.items()),
-            lost=tuple(self._lost.items()),
+            causes=tuple((*key, cause) for key, cause in self._exclusions.items()),
+            problems=tuple((name, *problem) for name, problem in self._logged_problems.items()),
+            obstacles=tuple(self._settings.obstacles.items()),
+            lost=tuple(self._lost_at.items()),
             subnets=tuple(sorted(map(str, self._subnets.known))) if self._subnets else (),
         )
 
     def resume(self, memory: LinksMemory) -> None:
-        """Stay ineligible until the first `evaluate`, or peers would see this node recover."""
+        """Restore the exclusions until the first `evaluate`, or peers would see this node recover.
+
+        If `evaluate` has already run, its results stand, and only the subnets are restored.
+        """
         if self._subnets is not None:
             self._subnets.restore(memory.subnets)
-        if self._initialized:  # the kernel has answered at once, before these subnets were known
-            self._check_settings()
+        if self._evaluated:
+            self._settings.check()  # again, now that these subnets are known
             return
-        self._resumed = True
-        self._lost = dict(memory.lost)
-        self._problems = {name: (problem, since) for name, problem, since in memory.problems}
+        self._resumed_first = True
+        self._lost_at = dict(memory.lost)
+        self._logged_problems = {name: (problem, since) for name, problem, since in memory.problems}
         for system, name, cause in memory.causes:
             if system in self._systems:  # a detected interface is not known yet
                 self._update_eligibility((system, name), cause)
         for system, obstacle in memory.obstacles:
             if system in self._systems:
-                self._update_obstacle(system, obstacle)
+                self._settings.update_obstacle(system, obstacle)
 
     def stop(self) -> None:
         """Cancel the pending delays."""
@@ -220,32 +328,35 @@ class LinkMonitor:
         The kernel's current state is not used: after a brief link flap observers get no
         notification, so a link seen as down here would never be reported as up again.
         """
-        if not self._initialized:
-            self._known = dict(self._kernel.links())
-            self._initialized = True
-            self._kernel.watch_settings(self._check_settings)
+        if not self._evaluated:
+            self._links = dict(self._kernel.links())
+            self._evaluated = True
+            self._kernel.watch_settings(self._settings.check)
             if self._subnets is not None:
-                self._subnets.start(self._check_settings)
-            # Of the links that the previous run has not reported, it is presumed that they were up.
-            down = [name for name, link in self._known.items() if not link.up and self._resumed]
-            self._lost = {
-                name: self._lost.get(name, self._clock.seconds())
-                for name in down
-                if name in self._lost or name not in self._problems
-            }
-        self._check_settings()
+                self._subnets.start(self._settings.check)
+            self._lost_at = self._restore_lost() if self._resumed_first else {}
+        self._settings.check()
         for name in sorted({name for names in self._interfaces.values() for name in names}):
-            self.link_changed(name, self._known.get(name))
+            self.link_changed(name, self._links.get(name))
+
+    def _restore_lost(self) -> dict[str, float]:
+        """Return since when each link is down, from the restored memory and the first snapshot.
+
+        A link that the previous run reported, but never saw up, is left out: it gets no delay.
+        """
+        lost_at = {}
+        for name, link in self._links.items():
+            if link.up:
+                continue
+            if name in self._lost_at:
+                lost_at[name] = self._lost_at[name]
+            elif name not in self._logged_problems:  # presumably it was up until the restart
+                lost_at[name] = self._clock.seconds()
+        return lost_at
 
     def without_route(self, systems: Mapping[str, System]) -> set[str]:
         """Return the systems of a future configuration for whose VIPs no route would exist."""
-        provided = {name: system for name, system in systems.items() if system.provider}
-        vips = {name: vips_by_interface(system) for name, system in provided.items()}
-        return {
-            name
-            for name, needs in route_needs(provided, vips).items()
-            if self._reply_routes.would_exclude(needs)
-        }
+        return self._settings.without_route(systems)
 
     def appeared(self, address: Address, assigned: Assigned) -> None:
         """Ignore the new address; only links matter here."""
@@ -255,16 +366,16 @@ class LinkMonitor:
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Update eligibility after an interface was added, removed, came up or went down."""
-        before = self._known.pop(name, None)
+        before = self._links.pop(name, None)
         if link is not None:
-            self._known[name] = link
+            self._links[name] = link
         if link is None or link.up:
-            self._lost.pop(name, None)
+            self._lost_at.pop(name, None)
         elif before is not None and before.up:
-            self._lost[name] = self._clock.seconds()
+            self._lost_at[name] = self._clock.seconds()
         cause = link_problem(name, link)
         if self._is_used(name):
-            self._check_settings()  # first, so that the node is not eligible in between
+            self._settings.check()  # first, so that the node is not eligible in between
             self._report_link(name, cause)
         self._report_port(name)
         for system in self._interfaces:
@@ -275,57 +386,17 @@ class LinkMonitor:
         self._timers.cancel(self._apply_link_state, system, name)
         if name not in self._interfaces.get(system, ()):
             return
-        link = self._known.get(name)
+        link = self._links.get(name)
         cause = link_problem(name, link)
         if link is not None and is_unwatched(self._systems[system], name):
             cause = None
-        elif name in self._lost and (system, name) not in self._causes:  # it may be a flap
-            left = self._lost[name] + self._systems[system].fall_after(name) - self._clock.seconds()
+        elif name in self._lost_at and (system, name) not in self._exclusions:  # it may be a flap
+            counts_at = self._lost_at[name] + self._systems[system].fall_after(name)
+            left = counts_at - self._clock.seconds()
             if left > 0:
                 self._timers.start(left, self._apply_link_state, system, name)
                 cause = None
         self._update_eligibility((system, name), cause or self._port_cause(system, link))
-
-    def _check_settings(self) -> None:
-        """Update each system's obstacle and flaw from the host's settings and routes."""
-        for name, system in self._systems.items():
-            if name not in self._vips:
-                self._vips[name] = vips_by_interface(system)
-        if self._needs is None:
-            self._needs = route_needs(self._systems, self._vips)
-        needs = self._needs
-        if self._subnets is not None:
-            self._subnets.survey([need for listed in needs.values() for need in listed])
-        for name, system in self._systems.items():
-            excluded = name in self._obstacles
-            no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
-            obstacles = map(self._kernel.setting_obstacle, self._vips[name])
-            self._update_obstacle(name, _first(obstacles) or no_route)
-            flaws = map(self._kernel.setting_flaw, self._vips[name])
-            route_flaw = self._reply_routes.flaw(system, needs[name])
-            self._update_flaw(name, _first(flaws) or route_flaw)
-
-    def _update_flaw(self, system: str, flaw: str | None) -> None:
-        if flaw != self._flaws.pop(system, None):
-            self._alarm(AlarmCode.HOST_SETTING, f"{system}: {flaw}" if flaw else flaw, system)
-        if flaw is not None:
-            self._flaws[system] = flaw
-
-    def _update_obstacle(self, system: str, obstacle: str | None) -> None:
-        if obstacle == self._obstacles.get(system):
-            return
-        if obstacle is not None:
-            self._obstacles[system] = obstacle
-            self._events.warn("link", f"{system}: {obstacle}")
-            self._eligibility.add(ExclusionCause.SETTING, (system,), message=obstacle)
-        else:
-            del self._obstacles[system]
-            self._eligibility.remove(ExclusionCause.SETTING, system)
-            if system in self._systems:
-                self._events.note(
-                    "link", f"{system}: the host's settings and routes suit its VIPs again"
-                )
-                self._recovered(system)
 
     def _is_used(self, name: str) -> bool:
         return any(name in names for names in self._interfaces.values())
@@ -337,7 +408,7 @@ class LinkMonitor:
         return None
 
     def _report_port(self, name: str) -> None:
-        link = self._known.get(name)
+        link = self._links.get(name)
         if link and link.port and self._is_used(name):
             self._ports.add(name)
             message = (
@@ -351,21 +422,22 @@ class LinkMonitor:
 
     def _report_link(self, name: str, problem: str | None) -> None:
         """Record link failures and recoveries, because even a brief flap can cause a failover."""
-        before, since = self._problems.get(name, (None, self._clock.seconds()))
+        before, since = self._logged_problems.get(name, (None, self._clock.seconds()))
         if problem is None:
             if before is not None:
-                del self._problems[name]
+                del self._logged_problems[name]
                 seconds = self._clock.seconds() - since
                 self._events.note("link", f"link up again: {name}, after {seconds:.1f} s")
         elif problem != before:
-            self._problems[name] = problem, since
+            self._logged_problems[name] = problem, since
             self._events.warn("link", problem)
 
     def _update_eligibility(self, key: tuple[str, str], problem: str | None) -> None:
+        """Exclude this node from a system for an interface's problem, or end that for None."""
         system, interface = key
-        before = self._causes.pop(key, None)
+        before = self._exclusions.pop(key, None)
         if problem is not None:
-            self._causes[key] = problem
+            self._exclusions[key] = problem
             if problem != before:
                 self._eligibility.add(ExclusionCause.LINK, (system,), interface, message=problem)
         elif before is not None:
