@@ -2,8 +2,10 @@
 
 Every member is a Paxos acceptor, and its vote is tied to its *disk*: the identity of its state
 directory. A node that loses that directory has forgotten its promises, so it has no vote until a
-revision records its new disk. A gossiped record has the number of its node's active revision plus
-one, or 0 if that node's version has no revisions.
+revision records its new disk.
+
+A revision is *committed* once this node has stored it as decided, and *active* once this node has
+applied it. Peers gossip the number of their active revision.
 """
 
 from __future__ import annotations
@@ -20,8 +22,12 @@ from flip.membership.roster import Roster
 class AcceptorSet:
     """One node's view of all acceptors.
 
-    :ivar active: the number of this node's active revision.
-    :ivar disks: by node ID, the storage identity in its latest request since the last commit.
+    This class only reads `active` and `disks`; their writers are named below.
+
+    :ivar active: the number of this node's active revision. `flip.consensus.applier` sets it after
+        it has applied one.
+    :ivar disks: by node ID, the storage identity in its latest catch-up request; other requests
+        carry none. `flip.consensus.service` adds the entries, and clears them at each commit.
     """
 
     def __init__(self, me: str, acceptor_store: AcceptorStore, roster: Roster) -> None:
@@ -47,19 +53,23 @@ class AcceptorSet:
     def behind(self, ids: Iterable[str]) -> list[str]:
         """Return the peers among `ids` that are not known to run the committed revision."""
         number = self._acceptor_store.state.number
-
-        def runs_committed(id: str) -> bool:
-            record = self._roster[id].record
-            return record is not None and record.revision == number + 1
-
-        return [id for id in ids if id != self.me and id in self._roster and not runs_committed(id)]
+        peers = (id for id in ids if id != self.me and id in self._roster)
+        return [id for id in peers if self._gossiped_number(id) != number]
 
     def has_applied(self, id: str, number: int) -> bool:
         """Return whether a node is known to have applied this revision or a later one."""
         if id == self.me:
             return self.active >= number
+        active = self._gossiped_number(id)
+        return active is not None and active >= number
+
+    def _gossiped_number(self, id: str) -> int | None:
+        """Return the number of a peer's active revision, or None if that is unknown."""
         record = self._roster[id].record if id in self._roster else None
-        return record is not None and record.revision > number
+        # A record has the number plus one, because 0 marks a version without revisions.
+        if record is None or record.revision == 0:
+            return None
+        return record.revision - 1
 
     def is_latest(self) -> bool:
         """Return whether no peer is known to run a later revision than the committed one."""
@@ -106,36 +116,51 @@ class AcceptorSet:
     def was_known(self, revision: int) -> bool:
         """Return whether this node's storage is known to have been a member under a revision.
 
-        :param revision: its number; 0 stands for the time before the first revision.
+        :param revision: a revision's number, not a `Revision`; 0 is the time before the first one.
         """
         state = self._acceptor_store.state
-        if not revision:
+        if revision == 0:
             return state.founders.get(self.me) == state.disk
         return revision == state.number and not self.has_lost_vote()
 
     def deciding(self, document: bytes) -> Members:
         """Return the acceptors and the quorum for the revision after `document`.
 
-        The quorum is a majority or, if a majority is permanently lost, all remaining acceptors.
-        A member that runs with new storage then stays a member, so that it keeps its data points.
-        The result's `base` is then a forced reconfiguration instead of `document`.
+        Normally, a majority of the members decides. If so many votes are lost (`_is_lost`) that no
+        majority remains, which includes the loss of exactly half, the reconfiguration is *forced*:
+        all remaining acceptors must agree, and the result's `base` replaces `document`.
+
+        Forcing is safe because a lost vote is never cast again, so the old members cannot form a
+        majority that decides differently. Silence alone never loses a vote. If an operator's
+        confirmation was wrong, the sides diverge, and the forced one wins by its higher number
+        (docs/internals/consensus.md).
         """
         revision = decode(document)
-        members = revision.members
-        needed = len(revision.members) // 2 + 1
-        remaining = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
-        if len(remaining) >= needed:
-            return Members(members, needed, document)
+        members = revision.members  # like every map here, storage identities by node ID
+        majority = len(members) // 2 + 1
+        voters = {id: disk for id, disk in members.items() if not self._is_lost(id, disk)}
+        if len(voters) >= majority:
+            return Members(members, majority, document)
+        if not voters:  # every vote is lost, so the members continue with their new storage
+            voters = self._current_disks(revision)
+        if not voters:  # no member is known to run, so there is nothing to force
+            return Members(members, majority, document)
+        # A member with new storage stays a member, so that it keeps its data points.
+        forced = forced_revision(revision, document, voters | self._new_disks(revision))
+        return Members(voters, needed=len(voters), base=encode(forced))
+
+    def _current_disks(self, revision: Revision) -> dict[str, str]:
+        """Return the storage that each member uses now, for those that are known to run."""
         disks = self.applicants() | {self.me: self.disk}
-        running = {id: disks[id] for id in members if id in disks}
-        if not remaining:  # every vote is lost, so the members continue with their new storage
-            remaining = running
-        if not remaining:  # no member is known to run, so there is nothing to force
-            return Members(members, needed, document)
-        replaced = {id: disk for id, disk in running.items() if disk != members[id]}
-        staying = remaining | {id: disk for id, disk in replaced.items() if id in revision.wanted}
-        forced = forced_revision(revision, document, staying)
-        return Members(remaining, needed=len(remaining), base=encode(forced))
+        return {id: disks[id] for id in revision.members if id in disks}
+
+    def _new_disks(self, revision: Revision) -> dict[str, str]:
+        """Return the storage of the members that have replaced theirs and are still in the file."""
+        return {
+            id: disk
+            for id, disk in self._current_disks(revision).items()
+            if disk != revision.members[id] and id in revision.wanted
+        }
 
     def restores_votes(self, base: Revision) -> bool:
         """Return whether the base of the next change has the new storage of any member."""
@@ -147,7 +172,7 @@ class AcceptorSet:
         return self.deciding(self._acceptor_store.state.document).disks.get(self.me) == self.disk
 
     def applicants(self) -> dict[str, str]:
-        """Return `disks` without the nodes that an operator has since confirmed down."""
+        """Return the peers that ask to catch up, with their storage, except those confirmed down."""
         return {id: disk for id, disk in self.disks.items() if id not in self._roster.confirmed}
 
     def _is_lost(self, id: str, disk: str) -> bool:

@@ -30,7 +30,11 @@ from flip.membership.dissemination import SMALL
 from flip.membership.health import Health
 from flip.membership.member import WITNESS
 from flip.membership.probe import PROMPT, TRIES, Probe, Verdict
-from flip.membership.quorum import OTHERS, QuorumTracker
+from flip.membership.quorum import (
+    OTHERS,  # noqa: F401 - releases have offered it here
+    QuorumTracker,
+    peers_to_hear,
+)
 from flip.membership.roster import Change, Roster, State
 from flip.membership.rounds import PassiveMonitor, Rotation, RoundTimer
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
@@ -41,7 +45,7 @@ HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
 
 HESITATION = 6  # timeouts after a missed probe, before a node that lags casts a first vote
-STARTING = 40  # the same for a member that has never been seen
+STARTING = 40  # timeouts in place of `HESITATION`, for a member that has never been seen
 SECONDED = 3  # votes after which a node that lags probes the suspect ahead of its rotation
 
 _log = Logger()
@@ -492,9 +496,7 @@ class Detector:
 
     def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:
         """Return whether enough other peers have replied to show that this node's network works."""
-        # `needed_to_vote` includes this node.
-        peers_needed = self._quorum_tracker.needed_to_vote(witnessed=witnessed) - 1
-        needed = min(peers_needed, OTHERS)
+        needed = peers_to_hear(self._quorum_tracker.needed_to_vote(witnessed=witnessed))
         return self._quorum_tracker.replies_since(since, other_than=suspect) >= needed
 
     def _vote(self, suspect: str, incarnation: int, witnessed: bool) -> None:

@@ -23,7 +23,7 @@ from flip.membership.roster import Change, Roster, State
 from flip.observers import call_each
 
 GROWTH = 1.5  # the largest factor by which one ack raises the estimated round-trip time
-OTHERS = 3  # upper limit on the peers that must respond before a voter trusts its own network
+OTHERS = 3  # the most peers that must reply before a voter trusts its own network
 STARTUP_GAP = 4  # timeouts without a new member, after which no more are expected to start
 
 # Returns whether a witness has replied to a ping sent since the given time.
@@ -37,8 +37,14 @@ def has_quorum(config: Config, reachable: int, *, witnessed: bool, confirmed: in
     :param witnessed: whether its witness responds; ignored if it has none.
     :param confirmed: how many of `reachable` are members that an operator confirmed down.
     """
-    witness = None if config.witness is None else witnessed
-    return reachable >= _needed(len(config.servers), config.quorum, witness, confirmed)
+    needed = _needed(
+        len(config.servers),
+        config.quorum,
+        has_witness=config.witness is not None,
+        witnessed=witnessed,
+        confirmed=confirmed,
+    )
+    return reachable >= needed
 
 
 def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
@@ -47,22 +53,44 @@ def can_vote_down(config: Config, voters: int, *, witnessed: bool) -> bool:
     Members that are confirmed down count towards quorum, but they cast no votes.
     """
     servers = len(config.servers)
-    witness = None if config.witness is None else witnessed
-    # This mirrors `Detector._others_replied`, but counts the voter too.
-    nodes_to_hear = min(nodes_needed(servers, config.quorum, witnessed=witness), OTHERS + 1)
-    votes_to_cast = votes_needed(servers, config.quorum, witnessed=bool(witness))
+    has_witness = config.witness is not None
+    needed = _needed(servers, config.quorum, has_witness=has_witness, witnessed=witnessed)
+    nodes_to_hear = 1 + peers_to_hear(needed)  # the voter itself, and its peers
+    votes_to_cast = votes_needed(servers, config.quorum, witnessed=has_witness and witnessed)
     return voters >= max(nodes_to_hear, votes_to_cast)
 
 
-def _needed(servers: int, quorum: int, witnessed: bool | None, confirmed: int) -> int:
-    """Return the members needed for quorum; `witnessed` is None for a node without a witness."""
+def peers_to_hear(needed_to_vote: int) -> int:
+    """Return how many peers must reply to a node before it votes against a silent one.
+
+    :param needed_to_vote: see `QuorumTracker.needed_to_vote`; it includes the node itself.
+    """
+    return min(needed_to_vote - 1, OTHERS)
+
+
+def _needed(
+    servers: int, quorum: int, *, has_witness: bool, witnessed: bool, confirmed: int = 0
+) -> int:
+    """Return how many members a node needs for quorum; see `has_quorum` for the arguments."""
+    if not has_witness:
+        return nodes_needed(servers, quorum, witnessed=None)
     # Both sides of a partition count a member that is confirmed down, so a side that reaches only
     # half with it is a minority of the others, and not in a tie.
-    return nodes_needed(servers, quorum, witnessed=witnessed and not confirmed)
+    may_break_tie = witnessed and confirmed == 0
+    return nodes_needed(servers, quorum, witnessed=may_break_tie)
 
 
 class QuorumTracker:
     """This node's first-hand evidence about each peer, and the quorum state derived from it.
+
+    There are four kinds of positive evidence. Each has a method, which updates the marked fields::
+
+        method          evidence about the member      round_  last_direct_  last_direct_  last_any_
+                                                       trip    ack           reply         ack
+        acked           it acked a ping directly       x       x             x             x
+        responded       a direct answer, not timed             x             x             x
+        replied         as a helper: a nack or relay                         x
+        mark_reachable  a helper relayed its ack                                           x
 
     :param roster: the members and their states; the caller supplies the evidence.
     :param grace: seconds to wait for a member that missed a probe to respond or be voted down,
@@ -70,6 +98,12 @@ class QuorumTracker:
     :param seconds: the monotonic clock.
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
         None without witnesses. A witness only breaks an exact tie.
+    :ivar has_quorum: the verdict of the last `judge`. The function of this name applies the same
+        threshold to a supposed situation.
+    :ivar last_direct_ack: only these acks count towards gaining quorum.
+    :ivar last_direct_reply: these replies show that this node's own network works, so it may vote.
+    :ivar last_any_ack: such an ack makes its member `reachable`, and ends the wait for it before
+        this node is ready.
     :ivar quorum_since: when this node last gained quorum.
     :ivar round_trips: statistics of the round-trip times of all direct pings.
     :ivar round_trip: each member's latest round-trip time, with outliers damped.
@@ -96,11 +130,10 @@ class QuorumTracker:
         self.quorum_since = self.epoch
         self.reachable: dict[str, bool] = {}  # the latest result; no entry if there is none
         self.known_down: frozenset[str] = frozenset()
-        # These three hold the send time of the newest request that was answered. An ack shows that
-        # its member is reachable; a helper's nack only shows that this node's network works.
-        self.last_direct_ack: dict[str, float] = {}  # direct ack to a ping
-        self.last_direct_reply: dict[str, float] = {}  # any direct reply
-        self.last_any_ack: dict[str, float] = {}  # direct or indirect
+        # These three hold the send time of the newest request that each member has answered.
+        self.last_direct_ack: dict[str, float] = {}
+        self.last_direct_reply: dict[str, float] = {}
+        self.last_any_ack: dict[str, float] = {}
         self.silent_since: dict[str, float] = {}  # the first of consecutive missed probes
         self._reached_observers: list[Callable[[str], None]] = []
         # The end of its first failed probe that began with quorum; `grace` counts from there.
@@ -237,30 +270,47 @@ class QuorumTracker:
 
     def judge(self) -> bool:
         """Re-evaluate the evidence; return whether `has_quorum` or `ready` changed."""
-        if self.ready and self._witness is None and not (self.silent_since or self._roster.left):
-            return False  # only an unreachable peer or a witness can take the quorum away
+        if self.ready and not self._may_lose_quorum():
+            return False
         before = self.has_quorum, self.ready
         needed = self.needed(witnessed=self.witnessed(self.epoch))
-        most_missing = len(self._roster) - needed
+        few_are_missing = len(self._out_of_reach) <= len(self._roster) - needed
         # Gaining quorum takes fresh acks; keeping it only takes few enough failed probes.
-        has_quorum = self._reaches_quorum(needed) and len(self._out_of_reach) <= most_missing
-        if has_quorum and not self.has_quorum:
-            self.quorum_since = self._seconds()
-            self._missed_at.clear()
-        elif self.has_quorum and not has_quorum:
-            self.epoch = self._seconds()
-            self.ready = False
-        self.has_quorum = has_quorum
-        self.ready = has_quorum and (self.ready or self._is_ready(needed))
+        is_quorate = self._reaches_quorum(needed) and few_are_missing
+        if is_quorate and not self.has_quorum:
+            self._gain_quorum()
+        elif self.has_quorum and not is_quorate:
+            self._lose_quorum()
+        self.ready = self.has_quorum and (self.ready or self._is_ready(needed))
         if self.ready:
             self.known_down = frozenset()
         return (self.has_quorum, self.ready) != before
 
+    def _may_lose_quorum(self) -> bool:
+        """Return whether there is a witness, or a peer out of reach; nothing else ends quorum."""
+        return self._witness is not None or bool(self.silent_since or self._roster.left)
+
+    def _gain_quorum(self) -> None:
+        self.has_quorum = True
+        self.quorum_since = self._seconds()
+        self._missed_at.clear()  # only probes that begin from now on start a member's `grace`
+
+    def _lose_quorum(self) -> None:
+        """Begin a new epoch, so that only newer evidence can restore quorum."""
+        self.has_quorum = False
+        self.ready = False
+        self.epoch = self._seconds()
+
     def needed(self, *, witnessed: bool) -> int:
         """Return how many members, including itself, this node must reach to have quorum."""
         roster = self._roster
-        witness = None if self._witness is None else witnessed
-        return _needed(len(roster), roster.quorum, witness, len(roster.confirmed))
+        return _needed(
+            len(roster),
+            roster.quorum,
+            has_witness=self._witness is not None,
+            witnessed=witnessed,
+            confirmed=len(roster.confirmed),
+        )
 
     @property
     def relies_on_witness(self) -> bool:
@@ -271,8 +321,8 @@ class QuorumTracker:
     def needed_to_vote(self, *, witnessed: bool) -> int:
         """Return how many running members, including itself, this node must hear to vote."""
         roster = self._roster
-        witness = None if self._witness is None else witnessed
-        return nodes_needed(len(roster), roster.quorum, witnessed=witness)
+        has_witness = self._witness is not None
+        return _needed(len(roster), roster.quorum, has_witness=has_witness, witnessed=witnessed)
 
     def witnessed(self, since: float) -> bool:
         """Return whether a witness recently replied to a ping sent since `since`."""
