@@ -15,7 +15,7 @@ from twisted.internet.defer import CancelledError
 from flip.errors import FlipError
 from flip.log import Logger
 
-LONGEST = 200  # characters of an exception's text in a message
+LONGEST = 200  # the most characters of an exception's text that a message shows
 
 _log = Logger()
 

@@ -26,7 +26,7 @@ from flip.log import Logger, few
 from flip.timers import Timers
 
 SWEEP = 5.0  # seconds between two steps of the sweep
-NAMED = 3  # hosts that an alarm names
+NAMED = 3  # the most hosts that one alarm names
 
 _log = Logger()
 

@@ -15,7 +15,7 @@ JsonPath = tuple[str | int, ...]
 
 LONGEST = 60  # maximum characters of a value in a message
 
-_LONGEST_ESCAPED = 4 * LONGEST  # the same after escaping, which lengthens it
+_LONGEST_ESCAPED = 4 * LONGEST  # maximum characters of such a value after escaping
 MOST_NAMES = 20  # maximum names listed in a message
 MOST_GUESSES = 20  # maximum unknown names that get a spelling suggestion
 

@@ -20,7 +20,7 @@ from flip.service_files import make_directory, open_file
 from flip.wire.claims import data_digest
 
 REVISIONS = "revisions"  # the directory name in the state directory
-MOST = 20  # revisions kept
+MOST = 20  # the most revisions that the history keeps
 ROOM = 64 * 1024 * 1024  # the most bytes that they may occupy in total
 
 _log = Logger()

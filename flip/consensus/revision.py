@@ -24,7 +24,7 @@ OWN = (
     "id", "bind", "witness", "hook_dir", "state_dir", "control", "log_level", "log_format",
     "realtime", "http", "notify", "key_file", "watchdog_device",
 )  # fmt: skip
-LARGEST = 15 * 1024 * 1024  # bytes; a revision must fit into one TCP exchange
+LARGEST = 15 * 1024 * 1024  # maximum bytes of a revision, which must fit into one TCP exchange
 REMEMBERED = 100  # the number of ancestors, and of their files, that a revision lists
 WITHDRAWN = 20_000  # the number of values that a revision lists as given up
 

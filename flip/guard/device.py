@@ -14,12 +14,13 @@ import stat
 import struct
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import chain
 
 from flip.guard.fence import IN_USE, RECORD, Arming, Inspection, UnusableDevice, evident_problems
 from flip.service_files import open_file
 from flip.volatile import VolatileFile
 
-DEFAULT = "/dev/watchdog"
+DEFAULT = "/dev/watchdog"  # the device's path, unless `watchdog_device` or `VARIABLE` gives one
 VARIABLE = "FLIP_WATCHDOG_DEVICE"
 ALIAS = 10, 130  # the device number of /dev/watchdog, which stands for watchdog0
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
@@ -129,11 +130,15 @@ class LinuxWatchdog:
             )
 
     def set_timeout(self, seconds: int) -> int:
-        """Set the shortest timeout from `seconds` on that the driver accepts, and return it."""
+        """Request a timeout of `seconds` or a little more, and return the one that is in force.
+
+        If the driver accepts no request, that is the old timeout, which may be shorter.
+        """
         with _as_unusable_device(self._path):
             current = self._ioctl(GET_TIMEOUT)
-            # Try longer ones only while they would improve on the current timeout.
-            for request in range(seconds, max(current, seconds + 1)):
+            # A longer timeout than `seconds` is worth trying only if it is below the current one.
+            fallbacks = range(seconds + 1, current)
+            for request in chain([seconds], fallbacks):
                 with suppress(OSError):  # out of range, or the timeout is fixed
                     self._ioctl(SET_TIMEOUT, request)
                     break
@@ -166,22 +171,25 @@ class LinuxWatchdog:
         return None
 
     def has_armed(self, path: str) -> bool:
-        """Return whether the record names a device."""
+        """Return whether the record says that this node has armed the device at `path`."""
         arming = self.recorded()
         return arming is not None and arming.path == path
 
     def record(self, arming: Arming | None) -> None:
-        """Replace the record atomically. It need not survive a power loss, so it is not synced."""
+        """Replace the record, or remove it if `arming` is None.
+
+        In both cases, a record at the path that earlier versions use is removed.
+        """
         path = self._file.for_writing()
         obsolete = self._file.for_reading()
         try:
             if arming is not None:
-                with open(f"{path}.new", "w", encoding="ascii", opener=open_file) as file:
-                    json.dump([_boot_id(), arming.path, sorted(arming.points)], file)
-                os.replace(file.name, path)
+                _write_record(path, arming)
                 obsolete = [old_path for old_path in obsolete if old_path != path]
-            for old_path in filter(_read_record, obsolete):  # unlink blocks even for a missing file
-                os.unlink(old_path)
+            for old_path in obsolete:
+                # Read first: on a frozen file system, unlink blocks even if the file is missing.
+                if _read_record(old_path) is not None:
+                    os.unlink(old_path)
         except OSError as error:
             raise UnusableDevice(f"{path} cannot be written: {error.strerror}") from None
 
@@ -189,7 +197,15 @@ class LinuxWatchdog:
         return int(NUMBER.unpack(fcntl.ioctl(self._fd, request, NUMBER.pack(value)))[0])
 
 
+def _write_record(path: str, arming: Arming) -> None:
+    """Write a record atomically. It need not survive a power loss, so it is not synced."""
+    with open(f"{path}.new", "w", encoding="ascii", opener=open_file) as file:
+        json.dump([_boot_id(), arming.path, sorted(arming.points)], file)
+    os.replace(file.name, path)
+
+
 def _read_record(path: str) -> Arming | None:
+    """Return the record in a file; None if it is missing, damaged or from an earlier boot."""
     with suppress(OSError, ValueError, TypeError), open(path, "rb") as file:
         boot, device, points = json.load(file)
         if boot == _boot_id():

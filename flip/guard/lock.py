@@ -19,7 +19,7 @@ from flip.guard.takeover import OrphanedHook
 from flip.service_files import open_file
 from flip.volatile import VolatileFile
 
-LARGEST = 1 << 24  # the most bytes read from the file
+LARGEST = 1 << 24  # the most bytes read from a record of running hooks
 MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
 
 

@@ -15,7 +15,7 @@ from flip.programs.groups import GroupCall
 
 PART = 4  # the grace period is at most the timeout divided by this
 LEAST = 0.01  # seconds that a group member's hook gets after the group's time is up
-LONGEST = 10.0  # upper bound, in seconds, for an extended timeout
+LONGEST = 10.0  # the most seconds to which a hook's timeout is extended
 _MOST_DOUBLINGS = 16  # of a timeout; this only keeps the power from overflowing
 PASSED = "the lease deadline passed"
 SLACK = 0.1  # seconds after the timeout by which a live guard has sent SIGKILL

@@ -31,19 +31,23 @@ from flip.kernel.netlink.rtnetlink import (
 from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
 
-MOST = 500  # connections per round, about 10 microseconds each: the reactor is blocked meanwhile
-TOGETHER = 500  # addresses per dump
+# flip's own limits; the kernel has no names for these two.
+MOST = 500  # connections that one call returns; each blocks the reactor for about 10 microseconds
+TOGETHER = 500  # local addresses that the filter of one dump request lists
 # Errors from a kernel without CONFIG_INET_DIAG or CONFIG_INET_DIAG_DESTROY.
 UNABLE = {errno.ENOENT, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT}
 CLOSED = {0, errno.ENOENT, errno.ESTALE}  # results that leave no connection to reset
 
-# TCPDIAG_GETSOCK and SOCK_DESTROY. The former dumps both address families in one pass, which
-# matters because the kernel takes 2 to 4 ms to scan its socket table.
-DESCRIBE = 18
-DESTROY = 21
-WANTED = struct.Struct("=4x48xII")  # inet_diag_req: any family and identity; states, tables
-ABOUT = struct.Struct("=BB6x48s")  # inet_diag_req_v2: family, protocol, identity
-DESCRIBED = struct.Struct("=BxBx48s")  # inet_diag_msg: family, timer, identity
+# Message types. TCPDIAG_GETSOCK dumps both address families in one pass, which matters because the
+# kernel takes 2 to 4 ms to scan its socket table.
+DESCRIBE = 18  # TCPDIAG_GETSOCK: the type of a dump request, and of each entry in the reply
+DESTROY = 21  # SOCK_DESTROY
+# struct inet_diag_req, the body of a dump request: any family and identity; the states and tables.
+WANTED = struct.Struct("=4x48xII")
+# struct inet_diag_req_v2, the body of a SOCK_DESTROY request: family, protocol and identity.
+ABOUT = struct.Struct("=BB6x48s")
+# The start of struct inet_diag_msg, an entry of a dump: family, timer and identity.
+DESCRIBED = struct.Struct("=BxBx48s")
 NO_SOCKET = bytes(48)  # an identity with port 0
 # The timer of what remains of a closed socket, also in FIN_WAIT2. Destroying that sends no reset,
 # and fails with EOPNOTSUPP before Linux 6.0.
@@ -80,7 +84,7 @@ class TcpConnection(NamedTuple):
 
     @property
     def number(self) -> int:
-        """The index of the interface to which it is bound, or 0."""
+        """The interface index (`idiag_if`) to which the socket is bound, or 0 if it is not."""
         return int.from_bytes(self.identity[INTERFACE], sys.byteorder)
 
 
@@ -174,15 +178,21 @@ def _result(error: OSError | MalformedMessage) -> RequestResult:
 
 
 def matching(ips: Sequence[str]) -> bytes:
-    """Return bytecode that selects the sockets whose local address is one of these."""
+    """Return bytecode that selects the sockets whose local address is one of these.
+
+    The kernel accepts a socket if the program ends exactly at its last byte, and rejects it after a
+    jump beyond that. Jumps are relative, so the program is built from its end. For A and B::
+
+        1: OWN_ADDRESS_IS A    true: go to 2      false: go to 3
+        2: JUMP                always takes its "false" offset: go to the end
+        3: OWN_ADDRESS_IS B    true: go to the end    false: go one step beyond the end
+    """
     program = b""
     for ip in reversed(ips):
         packed = pack(ip)
         family = socket.AF_INET6 if len(packed) == 16 else socket.AF_INET
         host = HOST.pack(family, 8 * len(packed), ANY_PORT) + packed
         size = STEP.size + len(host)
-        # On a match, jump to the end, which accepts the socket. Otherwise continue with the next
-        # address, or jump past the end, which rejects the socket.
         jump_to_end = STEP.pack(JUMP, STEP.size, STEP.size + len(program)) if program else b""
         program = STEP.pack(OWN_ADDRESS_IS, size, size + STEP.size) + host + jump_to_end + program
     return program

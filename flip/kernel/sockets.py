@@ -37,7 +37,7 @@ IPV6_RECVHOPLIMIT = 51
 # The kernel drops notifications and frames when the receive buffer is full. This size holds about
 # 10,000 (measured), to cover a stall of this process.
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; the kernel doubles it
-LARGEST = 256 * 1024  # bytes per datagram; the kernel's own limit is smaller
+LARGEST = 256 * 1024  # the most bytes read as one datagram; the kernel's own limit is smaller
 
 # Classic BPF opcodes, for SO_ATTACH_FILTER.
 LOAD = 0x20  # BPF_LD|W|ABS: load 4 bytes from the offset in the operand

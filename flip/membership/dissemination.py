@@ -31,7 +31,7 @@ VOTERS_SHARE = 0.75  # share of the space for a partial set of votes; the rest i
 PATIENCE = 8  # updates that do not fit the remaining space before a packet counts as full
 FANOUT = 3  # random peers that a change is pushed to, in addition to those concerned
 RELAY_PAUSE = 0.05  # minimum seconds between pushes of updates relayed from peers
-SMALL = 8  # with up to this many peers, a change is pushed to all of them
+SMALL = 8  # the most peers of a small cluster, in which a change is pushed to all of them
 
 
 class Dissemination:

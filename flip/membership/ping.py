@@ -39,7 +39,7 @@ _NOT_PERMITTED = (errno.EPERM, errno.EACCES)
 _NOT_KNOWN = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EPROTOTYPE, errno.ESOCKTNOSUPPORT)
 
 BURST = 64  # packets read per event-loop iteration; a raw socket receives all of the host's ICMP
-LARGEST = 1024  # bytes; a longer packet cannot be a reply to flip's pings
+LARGEST = 1024  # the most bytes read of a packet; a longer one is no reply to flip's pings
 
 _log = Logger()
 

@@ -23,11 +23,11 @@ from flip.errors import CannotListen
 from flip.log import Logger
 from flip.timers import Timers
 
-LARGEST = 8192  # bytes; `max_packet` cannot be set higher
+LARGEST = 8192  # bytes in the largest datagram; `max_packet` cannot be set higher
 BURST = 512  # datagrams read from the socket at once; a burst of junk costs 2 ms
-TIME_SLICE = 0.02  # seconds of processing before yielding to timers
-LEAST = 32  # datagrams that may overrun it, so that a node short of CPU still drains its queue
-LONGEST = 0.25  # seconds after which even those yield, because a longer slice would become a stall
+TIME_SLICE = 0.02  # seconds for which datagrams are normally handled before timers may run
+LEAST = 32  # datagrams to handle even after `TIME_SLICE`, so that a slow node drains its queue
+LONGEST = 0.25  # seconds after which a slice always ends, because a longer one would be a stall
 CONGESTED = 0.5  # seconds of continuous backlog after which the newest datagram is handled first
 STALE = 1.5  # seconds after which a queued datagram is discarded; its sender has already retried
 
@@ -48,6 +48,9 @@ class GossipPort(Port):
 
     An overloaded node handles the newest datagrams first, and discards the oldest. If it processed
     them all in order, every reply would be late, so its peers would never stop retrying.
+
+    Besides `datagramReceived`, the protocol must have two methods (see `flip.membership.datagram`):
+    `passed_over()` for each discarded datagram, and `receive_failed(error)` for a socket error.
     """
 
     def __init__(self, port: int, protocol: DatagramProtocol, *options: Any) -> None:
@@ -67,7 +70,7 @@ class GossipPort(Port):
         mark(self.socket)
 
     def doRead(self) -> None:
-        """Process pending datagrams for one `TIME_SLICE`."""
+        """Handle pending datagrams for `TIME_SLICE`, or for up to `LONGEST` on a slow node."""
         try:
             self._read()
         except Exception:  # noqa: BLE001 - it must not close the port
@@ -76,7 +79,7 @@ class GossipPort(Port):
     def _read(self) -> None:
         """Fill the queue from the socket, and handle datagrams until the time slice is over.
 
-        The first `LEAST` datagrams have until `LONGEST`. The rest waits for the next iteration.
+        What remains in the queue waits for the reactor's next iteration.
         """
         waiting = self._waiting
         protocol = self.protocol
@@ -87,7 +90,11 @@ class GossipPort(Port):
         self._receive(BURST if congested else BURST - len(waiting), now)
         handled = 0
         try:
-            while waiting and now - began < (LONGEST if handled < LEAST else TIME_SLICE):
+            while waiting:
+                elapsed = now - began
+                has_done_its_share = handled >= LEAST and elapsed >= TIME_SLICE
+                if has_done_its_share or elapsed >= LONGEST:
+                    break
                 arrived, (datagram, address) = waiting.pop() if congested else waiting.popleft()
                 if now - arrived < STALE:
                     handled += 1

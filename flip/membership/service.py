@@ -163,7 +163,7 @@ class Membership(Service):
         echo: Echo | None = None,
     ) -> None:
         self.config = config
-        self._active = ConfigHolder(config)  # the same, for the detector and anti-entropy
+        self._active = ConfigHolder(config)  # shares `config` with detector and anti-entropy
         self._reactor = reactor
         self._rng = rng
         self._raised = raised

@@ -12,7 +12,7 @@ NEVER = 2**30  # a threshold that is never reached
 OBJECTS_PER_POINT = 20  # at most this many outlive the acquisition of a data point
 # The limits for the number of new objects per collection.
 FEWEST = gc.get_threshold()[0]  # Python's default
-MOST = 50_000  # as many as it scans in about 10 ms
+MOST = 50_000  # the most new objects per collection; scanning them takes about 10 ms
 
 
 @contextmanager

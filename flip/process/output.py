@@ -4,6 +4,13 @@ twistd selects log observers in several ways (``--logfile``, ``--syslog``, ``--l
 application component), and ``twist`` has its own. All of them end in one call to
 `twisted.logger.globalLogBeginner`, which this module intercepts to put a filter and a thread in
 front of each observer.
+
+An event takes these steps:
+
+1. In the thread that logs it, normally the reactor's, `_Spooled` drops it if it is noise. Otherwise
+   it formats or copies the event, and puts the result into the destination's `Spool`, a queue.
+2. In that spool's writer thread, which may block, the line is written to its file or stream, or the
+   copy is passed to the original observer. This thread also builds the warning about dropped lines.
 """
 
 from __future__ import annotations
@@ -117,7 +124,11 @@ class Output:
             spool.start()
 
     def finish(self, timeout: float = FLUSH_TIMEOUT) -> None:
-        """Flush the log before exit, and after each later line, for up to `timeout` seconds."""
+        """Wait until the queued lines are written, because the process is about to exit.
+
+        From now on, logging a line also waits until it is written. For each destination, all of
+        this waiting ends `timeout` seconds after it began.
+        """
         self._leaving.set()
         for spool in self._spools:
             spool.finish(timeout)
@@ -143,7 +154,7 @@ class Output:
                 stream = SharedStream(file.fileno(), self._leaving)
                 journal = is_journal(file.fileno(), os.environ)
                 return self._spooled_lines(observer, stream, file.encoding, journal=journal)
-        # Any other observer may block anywhere, so all of it runs in the thread.
+        # Any other observer may block anywhere, so all of it runs in the writer thread.
         publisher = LogPublisher(observer)  # handles the observer's exceptions
         return self._add(Spool(partial(_publish, publisher), _gap_warning), escaped)
 
@@ -155,9 +166,9 @@ class Output:
         *,
         journal: bool = False,
     ) -> ILogObserver:
-        """Format each event immediately, because it is mutable, and write it in the thread."""
+        """Return an observer that formats each event at once, as it is mutable, and queues it."""
 
-        def write(lines: Sequence[str]) -> None:
+        def write(lines: Sequence[str]) -> None:  # in the writer thread
             sink.write("".join(lines).encode(encoding, "backslashreplace"))
 
         # The journal records the time and the level itself.

@@ -180,7 +180,7 @@ class ProgramQueue(Generic[T]):
         self._rules = rules
         self._retries = rules.retries  # `drain` may turn them off
         self._waiting: dict[Job[T], None] = {}  # in order
-        self._topics: dict[Hashable, list[Job[T]]] = {}  # the same jobs
+        self._topics: dict[Hashable, list[Job[T]]] = {}  # the waiting jobs, by topic
         self._runs: dict[Hashable, _Run[T]] = {}  # by lane
         self._running: dict[Hashable, Job[T]] = {}  # the jobs of those runs, by topic
         self._failed: dict[Hashable, Job[T]] = {}  # by topic

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from ipaddress import ip_address
 
-LONGEST = 65536  # bytes in one environment variable; Linux allows 131,071
+LONGEST = 65536  # the most bytes put into one environment variable; Linux allows 131,071
 
 
 def address_of(member: str) -> str | None:

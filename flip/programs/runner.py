@@ -99,7 +99,7 @@ class HookRunner:
         self._spawn = spawn
         self._running_hooks = running_hooks
         self._runs: set[_Run] = set()
-        self._ended: Deferred[None] | None = None  # set by `end_all`
+        self._shutdown: Deferred[None] | None = None  # set by `end_all`; fires after the last run
 
     def end_former(self) -> None:
         """Kill the hooks that the previous run recorded; the state directory must be locked."""
@@ -111,10 +111,11 @@ class HookRunner:
 
         :returns: fires when every hook has exited or has survived SIGKILL.
         """
-        ended = self._ended = Deferred()
+        shutdown: Deferred[None] = Deferred()
+        self._shutdown = shutdown
         for run in list(self._runs):
             run.terminate("flip is shutting down")
-        return ended if self._runs else succeed(None)
+        return shutdown if self._runs else succeed(None)
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a hook as ``HOOK datum config``, once for each member of a group, in sequence.
@@ -136,7 +137,7 @@ class HookRunner:
     def _run_one(self, call: Call) -> Deferred[HookResult]:
         if not call.hook.argv:
             return fail(HookFailed(no_executable(call), clean=True))
-        if self._ended is not None:
+        if self._shutdown is not None:
             message = f"{call.hook.name}: not started because flip is shutting down"
             return fail(HookFailed(message, clean=True))
         started = self._reactor.seconds()
@@ -149,27 +150,34 @@ class HookRunner:
             self._running_hooks.add(process.pid)
         run = _Run(self._reactor, call, process, started, self._forget)
         self._runs.add(run)
-        process.watch(run.output.received, run.ended)  # may call `ended` synchronously
+        process.watch(run.output.received, run.exited)  # may call `exited` synchronously
         return run.done
 
-    def _forget(self, run: _Run, pid: int, *, ended: bool) -> None:
-        """Stop tracking a hook that has `ended`, or has survived SIGKILL and so stays on record."""
-        if ended and self._running_hooks is not None:
+    def _forget(self, run: _Run, pid: int, *, has_exited: bool) -> None:
+        """Stop tracking a hook that has exited, or has survived SIGKILL and so stays on record."""
+        if has_exited and self._running_hooks is not None:
             self._running_hooks.remove(pid)
         last = self._runs == {run}
         self._runs.discard(run)
-        if last and self._ended is not None:
-            self._reactor.callLater(0, self._ended.callback, None)  # after the hook's own result
+        if last and self._shutdown is not None:
+            self._reactor.callLater(0, self._shutdown.callback, None)  # after the hook's own result
 
 
 class _Forget(Protocol):
     """See `HookRunner._forget`."""
 
-    def __call__(self, run: _Run, pid: int, *, ended: bool) -> None: ...
+    def __call__(self, run: _Run, pid: int, *, has_exited: bool) -> None: ...
 
 
 class _Run:
-    """A running hook with its timeout, output and result."""
+    """A running hook with its timeout, output and result.
+
+    A run is *terminating* from the first signal on, which a timeout, `terminate` or a cancellation
+    sends. It has *exited* once its process is reaped, with or without a signal.
+
+    :ivar done: fires when the process exits. A cancellation fails it at once instead, but the run
+        still continues until the exit.
+    """
 
     def __init__(
         self,
@@ -193,12 +201,20 @@ class _Run:
         self._started = started
         self._forget = forget
         self._escalation = Escalation(started, call.timeout)
-        self._timers = Timers(reactor)  # stopped when the process has exited
+        self._timers = Timers(reactor)
         self._timers.start(call.timeout, self._escalate)
+
+    @property
+    def _is_terminating(self) -> bool:
+        return self._escalation.verdict is not None
+
+    @property
+    def _has_exited(self) -> bool:
+        return self._timers.stopped  # only `exited` stops them
 
     def terminate(self, reason: str) -> None:
         """Start terminating the hook, unless that has already begun."""
-        if self._escalation.verdict is None and not self.done.called:
+        if not self._is_terminating and not self.done.called:
             self._escalation.reason = reason
             _log.warn("{system}: {event} {datum}: {reason}", **self._names(), reason=reason)
             self._timers.clear()
@@ -207,7 +223,7 @@ class _Run:
     def _escalate(self) -> None:
         # After a stall, timers run before SIGCHLD is handled, so the hook may have exited.
         self._process.reapProcess()
-        if self._timers.stopped:
+        if self._has_exited:
             return
         now = self._reactor.seconds()
         number = self._escalation.escalate(now)
@@ -220,7 +236,7 @@ class _Run:
             **self._names(),
             pid=self._process.pid,
         )
-        self._forget(self, self._process.pid, ended=False)
+        self._forget(self, self._process.pid, has_exited=False)
 
     def _cancelled(self, done: Deferred[HookResult]) -> None:
         now = self._reactor.seconds()
@@ -242,10 +258,10 @@ class _Run:
                 error=error.strerror,
             )
 
-    def ended(self, code: int | None) -> None:
+    def exited(self, code: int | None) -> None:
         """Handle the exit of the process; see `Child.watch`."""
         self._timers.stop()
-        self._forget(self, self._process.pid, ended=True)
+        self._forget(self, self._process.pid, has_exited=True)
         dropped = self.output.ended()
         if dropped is not None:
             self._log_output(_log.debug if self._call.frequent else _log.warn, dropped)
@@ -255,7 +271,8 @@ class _Run:
         if reason is None:
             self.done.callback(HookResult(self._reactor.seconds() - self._started))
             return
-        killed = self._escalation.verdict is not None or (code is not None and code < 0)
+        died_of_signal = code is not None and code < 0
+        killed = self._is_terminating or died_of_signal
         details = failed(self._call, reason, self.output.last)
         self.done.errback(HookFailed(details, killed=killed, exit_status=None if killed else code))
 
@@ -300,11 +317,14 @@ def run_group(
                 group_call.ended(None)
                 succeeded += 1
         if group_call.failure is not None:
-            # A single failure is the member's own, which means that the rollback succeeded.
-            undone = call.undo is not None and len(failures) == 1
+            # The failure is `clean` if it leaves nothing behind. With `undo`, the first failure
+            # starts the rollback, so any further failure is one of the rollback.
+            rollback_failures = failures[1:]
+            undone = call.undo is not None and bool(failures) and not rollback_failures
+            nothing_ran = succeeded == 0 and all(error.clean for error in failures)
             raise HookFailed(
                 group_call.failure,
-                clean=undone or (succeeded == 0 and all(error.clean for error in failures)),
+                clean=undone or nothing_ran,
                 killed=any(error.killed for error in failures),
             )
         return HookResult(seconds() - began)

@@ -35,7 +35,7 @@ CLEANED_UP = {(Phase.UNSURE, Phase.RELEASING), (Phase.UNSURE, None), (Phase.RELE
 
 
 FEWEST = 50  # lower bound of the limit on the data points in flight in a handover
-MOST = 100  # its upper bound
+MOST = 100  # upper bound of the limit on the data points in flight in a handover
 ROUNDS = 20  # target number of batches for a whole system, within those bounds
 PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data point
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late

@@ -20,8 +20,8 @@ from flip.observers import call_each
 from flip.process.memories import Memory
 from flip.timers import Timers
 
-DEFAULT = 3600.0  # seconds that a pause lasts
-LONGEST = 7 * 86400.0  # seconds that an operator may ask for
+DEFAULT = 3600.0  # seconds that a pause lasts if the operator gives no duration
+LONGEST = 7 * 86400.0  # seconds of the longest pause that an operator may ask for
 
 _log = Logger()
 

@@ -46,7 +46,7 @@ _log = Logger()
 
 
 RETRY_WINDOW = 8.0  # seconds for which a `down` with a shorter timeout is retried
-NAMED = 3  # data points in one description
+NAMED = 3  # the most data points that the description of a hook names
 
 
 class RetryPolicy(enum.Enum):

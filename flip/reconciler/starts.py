@@ -20,7 +20,7 @@ from flip.wire.claims import Phase
 
 SURVIVAL = 1.0  # seconds after a start from which a verification can confirm it
 SHORTEST_GAP = 1.0  # seconds between early verifications
-GAP_SHARE = 0.1  # the same as a share of the start's age, so that a broken service costs little
+GAP_SHARE = 0.1  # least gap as a share of the start's age, so a broken service costs little
 OVERDUE = 5.0  # seconds after a start from which repeated failures raise an alarm
 ROUNDING = 1e-6  # seconds by which a timer may fire before its deadline
 

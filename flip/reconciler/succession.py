@@ -34,7 +34,7 @@ class Succession:
         self._systems = systems
         self._cluster_view = cluster_view
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
-        self._lost_in: dict[Point, list[ResourceSlot]] = {}  # the same, by former data point
+        self._lost_in: dict[Point, list[ResourceSlot]] = {}  # `_lost`, by former data point
         self._blocked: WaitingPoints[ResourceSlot] = WaitingPoints()
         self._touched: set[Point] = set()  # former data points whose claims have changed
         self._peers: object = None  # their state at the last examination; None forces a full one

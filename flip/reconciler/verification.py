@@ -40,7 +40,7 @@ from flip.unit_names import BETWEEN_RUNS
 from flip.wire.claims import Phase
 
 CONCURRENCY = 2  # concurrent verifications per system, in addition to its other hooks
-PROVIDED = 50  # the same for a built-in provider, where each costs less than a reconciliation pass
+PROVIDED = 50  # concurrent verifications by a provider; each costs less than a reconciliation pass
 
 _log = Logger()
 

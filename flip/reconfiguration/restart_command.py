@@ -41,7 +41,7 @@ from flip.wire.messages import RESTART_GRACE
 
 CHECK_LIMIT = 60.0  # seconds for the installed version to load and to validate the configuration
 LAST_LINES = 20  # of its output, in an error
-LONGEST = 100_000  # bytes of a ticket; Linux limits an environment variable to 128 KiB
+LONGEST = 100_000  # maximum bytes of a ticket; Linux limits an environment variable to 128 KiB
 
 _log = Logger()
 

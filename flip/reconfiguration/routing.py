@@ -28,20 +28,20 @@ def discarding(
     rules = _words_of(entries, "rules")
     routes = _words_of(entries, "routes")
     rules.append({"table": MAIN, "priority": MAIN_PRIORITY})
-    # Those of the subnets on which the two servers reach each other directly, if any.
-    prefix_lengths = [
-        subnet.prefixlen for subnet in subnets if source in subnet and target in subnet
-    ]
+    shared_subnets = [subnet for subnet in subnets if source in subnet and target in subnet]
+    directly_attached = bool(shared_subnets)
     for rule in sorted(rules, key=lambda rule: rule["priority"]):
         if not _selects(rule, source, target):
             continue
         if rule.get("kind") in REJECTS:
             return f"the {rule['kind']} rule"
         route = _best((route for route in routes if route["table"] == rule["table"]), target)
-        if rule["table"] == MAIN and not (route and _overrides(route, prefix_lengths)):
-            return None  # the host's own route carries the packet
+        if rule["table"] == MAIN:
+            host_route_wins = route is None or not _overrides(route, shared_subnets)
+            if host_route_wins:
+                return None
         if route is not None:
-            diverts = prefix_lengths and "via" in route
+            diverts = directly_attached and "via" in route
             harmful = route.get("kind") in REJECTS or diverts
             return f"the route to {route['to']}" if harmful else None
     return None
@@ -51,19 +51,26 @@ def _words_of(entries: Sequence[RouteOrRule], setting: str) -> list[dict[str, An
     return [dict(entry.words) for entry in entries if entry.setting == setting]
 
 
-def _overrides(route: Words, attached: Collection[int]) -> bool:
-    """Return whether a route is preferred to the host's own, given their prefix lengths."""
+def _overrides(route: Words, shared_subnets: Collection[Network]) -> bool:
+    """Return whether a route is preferred to the host's own route to the target.
+
+    :param shared_subnets: those that contain both servers; the host has a route to each.
+    """
     length = ip_network(route["to"]).prefixlen
-    if not attached:
+    if not shared_subnets:
         return length > 0  # anything but a default route
+    host_length = max(subnet.prefixlen for subnet in shared_subnets)
     # The longer prefix wins, and then the lower metric.
-    return (length, -route["metric"]) >= (max(attached), -HOST_METRIC)
+    return (length, -route["metric"]) >= (host_length, -HOST_METRIC)
 
 
 def representatives(
     sources: Iterable[IP], entries: Sequence[RouteOrRule], subnets: Collection[Network]
 ) -> list[IP]:
-    """Return two of each kind of source that `discarding` can tell apart; one may be the target."""
+    """Return two of each kind of source that `discarding` can tell apart.
+
+    The caller skips a source that is the packet's target, so the second then represents its kind.
+    """
     networks = [
         *subnets,
         *(ip_network(entry.words["from"]) for entry in entries if "from" in entry.words),
@@ -78,10 +85,10 @@ def _selects(rule: Words, source: IP, target: IP) -> bool:
     """Return whether a rule applies to a local packet without a mark or a bound interface."""
     ends = ("from", source), ("to", target)
     local = rule.get("iif") in (None, "lo") and rule.get("oif") is None
-    unmarked = not rule.get("fwmark", 0) & rule.get("fwmask", 0)
-    return (
-        local and unmarked and all(ip in ip_network(rule[end]) for end, ip in ends if end in rule)
-    )
+    required_mark = rule.get("fwmark", 0) & rule.get("fwmask", 0)
+    if not local or required_mark != 0:
+        return False
+    return all(ip in ip_network(rule[end]) for end, ip in ends if end in rule)
 
 
 def _best(routes: Iterable[Words], target: IP) -> Words | None:

@@ -52,7 +52,7 @@ class StackClient:
         self._stack = stack
         # The process's copy of the stack; after `start`, only the `_learn` methods change it.
         self._addresses: dict[Address, Assigned] = {}
-        self._places: dict[str, dict[Address, None]] = {}  # the same addresses in order, by IP
+        self._places: dict[str, dict[Address, None]] = {}  # `_addresses` in order, by IP
         self._links: dict[str, Link] = {}
         self._notifier = ChangeNotifier(clock, TimeSlicer(clock), self._addresses, self._links)
         # For each unfinished `apply`: its results so far, and its number of changes.

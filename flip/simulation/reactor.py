@@ -32,6 +32,11 @@ class VirtualReactor:
     sockets nor runs its timers; on resuming, it handles the whole backlog, with either timers or
     sockets first.
 
+    A process is *slow* while `work` is above `WORK`. Its iteration then takes simulated time:
+    `_begin_round` queues the callbacks in `_round`, and each call of `iterate` runs at most one of
+    them, when `_busy_until` is reached. A round that has begun is finished in this way even if
+    `work` is lowered.
+
     Methods that the agenda calls return False if they ran nothing, so that the event does not count
     as a step of the simulation (`Agenda.step`).
 
@@ -50,7 +55,7 @@ class VirtualReactor:
         self._network = network
         self._agenda = agenda
         self._clock = clock
-        self._reading = 0.0  # the latest result of `seconds`, which never decreases
+        self._now = 0.0  # the latest result of `seconds`, which never decreases
         # A heap of (time, sequence number, call). A call that was moved to an earlier time has a
         # second, stale entry; `_next_timer` discards those.
         self._timers: list[tuple[float, int, DelayedCall]] = []
@@ -63,11 +68,14 @@ class VirtualReactor:
         self._ports: list[Any] = []
 
     def seconds(self) -> float:
-        """Return the machine's clock reading, plus the time this process has spent working."""
-        now = self._clock.seconds()
-        if now > self._reading:
-            self._reading = now
-        return self._reading
+        """Return the machine's clock reading, or this process's own time if that is later.
+
+        Each callback advances the process's own time by `WORK`, while the clock stands still.
+        """
+        reading = self._clock.seconds()
+        if reading > self._now:
+            self._now = reading
+        return self._now
 
     def callLater(
         self, delay: float, callable: Callable[..., Any], *args: object, **kw: object
@@ -108,12 +116,17 @@ class VirtualReactor:
         """
         if self.dead or len(self._inbox) >= BACKLOG:
             return False
-        idle = not (self._working or self.frozen or self._round or self._inbox)
-        if not idle or self.work > WORK or not self._agenda.clear:  # it must wait its turn
+        occupied = self._working or self.frozen or self._inbox
+        if occupied or self._is_slow or not self._agenda.clear:  # it must wait its turn
             self.deliver(arrival)
             return False
         self._inbox.append(arrival)
         return self.iterate()
+
+    @property
+    def _is_slow(self) -> bool:
+        """True if the process is slow, or has yet to finish a round that it began while slow."""
+        return self.work > WORK or bool(self._round)
 
     @property
     def waiting(self) -> int:
@@ -172,13 +185,15 @@ class VirtualReactor:
         """Run one iteration, or one callback in a slow process; return False if none ran."""
         self._working = True
         try:
-            if self.work > WORK or self._round:
+            if self._is_slow:
                 return self._work_slowly(sockets_first)
             if sockets_first:
-                worked = self._read()
-                return self._run_due() or worked
-            worked = self._run_due()
-            return self._read() or worked
+                had_input = self._handle_input()
+                ran_timers = self._run_due()
+            else:
+                ran_timers = self._run_due()
+                had_input = self._handle_input()
+            return ran_timers or had_input
         finally:
             self._working = False
             self.plan()
@@ -206,19 +221,19 @@ class VirtualReactor:
 
     def _run(self, call: DelayedCall) -> None:
         # A timer must never see a time before its deadline, despite clock rounding.
-        self._reading = max(self._reading, call.time)
+        self._now = max(self._now, call.time)
         call.called = 1  # as Twisted's reactor does, so that `active` is false from now on
         call.func(*call.args, **call.kw)
-        self._reading += WORK
+        self._now += WORK
 
-    def _read(self) -> bool:
+    def _handle_input(self) -> bool:
         """Handle the input that is queued now; return whether there was any."""
         count = len(self._inbox)
         for _ in range(count):
             if self.dead:
                 break
             self._inbox.popleft()()
-            self._reading += WORK
+            self._now += WORK
         return count > 0
 
     def _work_slowly(self, sockets_first: bool) -> bool:
@@ -231,7 +246,7 @@ class VirtualReactor:
         if self._agenda.now < self._busy_until:
             return False
         self._busy_until = None
-        self.seconds()  # brings `_reading` up to date
+        self.seconds()  # brings `_now` up to date
         self._round.popleft()()
         return True
 

@@ -16,7 +16,7 @@ from flip.config.locations import JsonPath, place, printable
 from flip.config.redaction import redact_arguments, redact_urls
 
 ABSENT: Any = object()  # the value of a setting that is not set
-LONGEST = 200  # characters of a value in a report
+LONGEST = 200  # the most characters of a value that a conflict report shows
 
 
 class MergeConflict(NamedTuple):

@@ -5,8 +5,18 @@ own file, but all nodes of flip share one list of checks. `conversion` therefore
 `tracked` matches the trackers of the nodes to each other, and `checks` turns each match into the
 JSON settings of one check. Both record in the ledger what became of each line.
 
-A failed tracker without a weight means FAULT: the node releases its addresses. One with a weight
-only lowers the node's priority, and becomes a check with a penalty.
+A *match* (the type `Tracked`) is the trackers that become one check, at most one for each node.
+
+What a tracker's failure does in keepalived decides the check's penalty setting:
+
+- Without a `weight`, it means FAULT: the node releases its addresses. The check has no penalty.
+- With a `weight`, it only lowers the node's priority. The check gets `penalty`.
+- A script that `stops` keepalived releases the addresses whatever its weight. But if it times out,
+  it has stopped nothing, and only the weight applies. Such a tracker `tolerates_timeout`, and the
+  check gets `timeout_penalty`.
+
+`reverse` makes success count as the failure, so the check's command is negated. It is dropped for a
+script that `stops`, together with the weight, because that script acts on its own result.
 """
 
 from __future__ import annotations
@@ -27,7 +37,7 @@ from flip.importer.keepalived.trackers import Tracker, link
 from flip.importer.keepalived.units import Service
 from flip.importer.model import unique_name
 
-Tracked = dict[str, Tracker]  # what the nodes track for one check, by node ID
+Tracked = dict[str, Tracker]  # a match: what the nodes track for one check, by node ID
 
 MAX_TRACKERS = 2 * MAX_CHECKS  # per system and node, some of which may need no check
 
@@ -170,8 +180,8 @@ def _is_repetition(tracker: Tracker, earlier: Tracker) -> bool:
     )
 
 
-def _first_tracker(trackers: Tracked) -> Tracker:
-    return next(iter(trackers.values()))
+def _first_tracker(match: Tracked) -> Tracker:
+    return next(iter(match.values()))
 
 
 def _is_compatible(match: Tracked, tracker: Tracker) -> bool:
@@ -212,32 +222,32 @@ def checks(
 ) -> dict[str, dict[str, Any]]:
     """Return the checks of a system by name, without those that are known to have had no effect.
 
-    :param found: the result of `tracked`.
+    :param found: the matches by the name of their check, as `tracked` returns them.
     :param ranking: decides which weights can move the addresses, and their penalties.
     """
     effective = ranking.effective()
     checks_by_name = {}
-    for name, trackers in found.items():
-        check = {"name": name, **_probe(ledger, plan, trackers)}
-        check |= _delays(ledger, plan, trackers, check)
-        setting = _penalty_setting(_first_tracker(trackers))
-        # A weight that is not effective never moved the addresses in keepalived.
-        if setting == "timeout_penalty" and name not in effective:
-            check[setting] = 0  # a timeout moved nothing in keepalived
-        elif setting:
+    for name, match in found.items():
+        check = {"name": name, **_probe(ledger, plan, match)}
+        check |= _delays(ledger, plan, match, check)
+        setting = _penalty_setting(_first_tracker(match))
+        weight_moves_addresses = name in effective  # in keepalived
+        if setting == "timeout_penalty":
+            check[setting] = ranking.penalty(name) if weight_moves_addresses else 0
+        elif setting == "penalty":
             check[setting] = ranking.penalty(name)
-        if setting == "penalty" and name not in effective:
-            if all(tracker.only_probes for tracker in trackers.values()):
-                _report_omitted(ledger, check, trackers)
-                continue
-            _report_kept_without_effect(ledger, trackers)
+            if not weight_moves_addresses:
+                if all(tracker.only_probes for tracker in match.values()):
+                    _report_omitted(ledger, check, match)
+                    continue
+                _report_kept_without_effect(ledger, match)
         checks_by_name[name] = check
-        _report_converted(ledger, check, trackers, setting)
+        _report_converted(ledger, check, match, setting)
     return checks_by_name
 
 
-def _report_omitted(ledger: Ledger, check: Mapping[str, Any], trackers: Tracked) -> None:
-    for tracker in trackers.values():
+def _report_omitted(ledger: Ledger, check: Mapping[str, Any], match: Tracked) -> None:
+    for tracker in match.values():
         ledger.unsupported(
             tracker.directive,
             "This weight never moves the addresses, because of the difference between the"
@@ -246,43 +256,43 @@ def _report_omitted(ledger: Ledger, check: Mapping[str, Any], trackers: Tracked)
         )
 
 
-def _report_kept_without_effect(ledger: Ledger, trackers: Tracked) -> None:
+def _report_kept_without_effect(ledger: Ledger, match: Tracked) -> None:
     ledger.difference(
         AFTER_CHECK,
         "This weight alone does not move the addresses in keepalived, because of the"
         " priorities or nopreempt. The script may do more than test, so flip runs it, and"
         " moves the addresses when it fails.",
-        *(tracker.directive for tracker in trackers.values()),
+        *(tracker.directive for tracker in match.values()),
     )
 
 
 def _report_converted(
-    ledger: Ledger, check: Mapping[str, Any], trackers: Tracked, penalty_setting: str | None
+    ledger: Ledger, check: Mapping[str, Any], match: Tracked, penalty_setting: str | None
 ) -> None:
     """Account for the lines that became a check, and report weights that differ between nodes."""
     detail = '"check"'
     if penalty_setting:
         penalty = check[penalty_setting]
         detail += f" with {penalty_setting} {penalty}"
-        weights = {abs(tracker.weight) for tracker in trackers.values()}
+        weights = {abs(tracker.weight) for tracker in match.values()}
         if penalty and len(weights) > 1:
             ledger.difference(
                 "weights that differ between the nodes",
                 f"All nodes share one penalty, the largest of these weights: {penalty}.",
-                *(tracker.directive for tracker in trackers.values()),
+                *(tracker.directive for tracker in match.values()),
             )
-    for tracker in trackers.values():
+    for tracker in match.values():
         ledger.converted(tracker.directive, detail)
         for line in tracker.lines:
             ledger.converted(line, '"check"')
 
 
 def _delays(
-    ledger: Ledger, plan: SystemPlan, trackers: Tracked, check: Mapping[str, Any]
+    ledger: Ledger, plan: SystemPlan, match: Tracked, check: Mapping[str, Any]
 ) -> dict[str, int]:
     """Return a link check's `fall_after` and `rise_after`: the longest delays of any node."""
     delays = []
-    for node, tracker in trackers.items():
+    for node, tracker in match.items():
         interface = tracker.check.get("link", "")
         if delay := _link_delays(plan, node).get(interface):
             delays.append(delay)
@@ -294,7 +304,7 @@ def _delays(
         return {}
     for delay in delays:
         ledger.converted(delay.directive, '"fall_after" and "rise_after"')
-    some_node_has_none = len(delays) < len(trackers)
+    some_node_has_none = len(delays) < len(match)
     durations = {(delay.down, delay.up) for delay in delays}
     if some_node_has_none or len(durations) > 1:
         text = "All nodes share one check, so each gets the longest delays of any."
@@ -317,31 +327,30 @@ def keep_user(ledger: Ledger, check: dict[str, Any], trackers: Tracked) -> None:
             ledger.disagree(command.directive, first.directive, "the user of this script")
 
 
-def _probe(ledger: Ledger, plan: SystemPlan, trackers: Tracked) -> dict[str, Any]:
+def _probe(ledger: Ledger, plan: SystemPlan, match: Tracked) -> dict[str, Any]:
     """Return the settings that say what a check tests, and with which timing.
 
     If the nodes test different things, or some have no such tracker, the check is a shell command
     that selects the test by node. It passes on a node without a tracker.
     """
-    trackers = {
-        node: _reversed(tracker) if tracker.reverse else tracker
-        for node, tracker in trackers.items()
+    match = {
+        node: _reversed(tracker) if tracker.reverse else tracker for node, tracker in match.items()
     }
-    check = _first_tracker(trackers).check
-    on_all_nodes = trackers.keys() == plan.everywhere.keys()
-    if on_all_nodes and all(tracker.check == check for tracker in trackers.values()):
+    check = _first_tracker(match).check
+    on_all_nodes = match.keys() == plan.everywhere.keys()
+    if on_all_nodes and all(tracker.check == check for tracker in match.values()):
         return dict(check)
     ledger.action(
         "checks that differ between the nodes",
         "All nodes share one check, so a shell selects each node's command by $FLIP_NODE, and"
         " 'flip check' cannot verify that the programs exist. If the difference is unintended,"
         " make the files agree and import again.",
-        *(tracker.directive for tracker in trackers.values()),
-        *(plan.instances[node][0].directive for node in plan.instances if node not in trackers),
+        *(tracker.directive for tracker in match.values()),
+        *(plan.instances[node][0].directive for node in plan.instances if node not in match),
     )
     cases = "".join(
         f"{shlex.quote(node)}) exec {shlex.join(_argv(tracker.check))};; "
-        for node, tracker in trackers.items()
+        for node, tracker in match.items()
     )
     timing = _timing(check) or _LINK_TIMING
     return {"run": [SHELL, "-c", f'case "$FLIP_NODE" in {cases}esac'], **timing}

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from flip.importer.keepalived.ledger import Block, Ledger
 from flip.importer.syntax import Directive
 
-LONGEST = 255  # seconds
+LONGEST = 255  # the most seconds that a link's up or down delay may have
 _PRIORITY_STEPS = 256  # VRRP staggers takeovers by 1/256 of the interval for each priority
 
 

@@ -11,7 +11,7 @@ import math
 from flip.importer.keepalived.ledger import Block, Ledger
 from flip.importer.syntax import Directive
 
-LONGEST = 3600  # seconds
+LONGEST = 3600  # the most seconds that a tracked process's delay may have
 MOST_POLLS = 1000  # the limit of `rise` and `fall`
 # Milliseconds. keepalived has no timeout here, and a busy host must not look like a dead process.
 POLL_TIMEOUT = 30_000

@@ -34,9 +34,8 @@ from flip.kernel.netlink.rtnetlink import (
 )
 
 GRACE = 1.5  # seconds for which damage must last; Linux may report a carrier a second late
-# Seconds between two listings of a macvlan's routes.
-SHORTEST = 4.0
-LONGEST = 60.0
+SHORTEST = 4.0  # the fewest seconds between two listings of a macvlan's routes
+LONGEST = 60.0  # the most seconds between two listings of a macvlan's routes
 SHARE = 0.01  # of the time that listings may take; Linux walks all routes, and a router has many
 AGAIN = 60.0  # seconds before a replacement that did not help is repeated
 

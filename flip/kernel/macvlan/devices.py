@@ -41,7 +41,7 @@ HINTS = {
     errno.EADDRINUSE: "a different interface has this MAC address",
 }
 SHORTEST = 0.005  # the fewest seconds between two checks, for each macvlan
-LONGEST = 2.0  # the most seconds between two checks
+LONGEST = 2.0  # the most seconds between two checks of the macvlans
 SHARE = 0.05  # the wait for the next check, as a fraction of the time since the last event
 
 _log = Logger()

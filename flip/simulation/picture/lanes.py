@@ -42,7 +42,7 @@ MOST_NAMED = 4  # above this many data points on a node, the bars are too thin f
 MOST_ROWS = 16  # above this many data points on a node, only their count is drawn
 OPINION = 5.0  # height of the peer view strip below a lane's bars
 GAP = 6.0  # between lanes
-SMALL = 9.5  # font size of a data point's name
+SMALL = 9.5  # font size of a data point's name, in pixels
 SHORTEST = 60.0  # minimum bar width for a truncated name, in pixels
 # The height of one data point's bar, for few, several and many lanes.
 _TALL_BAR = 13.0

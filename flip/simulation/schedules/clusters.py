@@ -14,9 +14,9 @@ from typing import Any
 
 # The numbers of servers, of arbiters among them, and of data points; repeated to weight the choice.
 SIZES = [(3, 1, 2), (3, 1, 2), (3, 1, 2), (3, 0, 2), (3, 0, 2), (4, 0, 3), (5, 0, 4)]
-SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]  # the same, with three servers only
+SMALL = [*[(3, 1, 2)] * 12, *[(3, 0, 2)] * 8]  # like `SIZES`, but always with three servers
 ADDRESSES = 0.35  # share of non-exclusive clusters that use the address provider, not hooks
-EXCLUSIVE_ADDRESSES = 0.25  # the same share of exclusive clusters, which then have long leases
+EXCLUSIVE_ADDRESSES = 0.25  # share of exclusive clusters with the provider, and long leases
 CHECKS = 0.3  # share of non-exclusive clusters with a health check
 PAIRS = 0.1  # share of non-exclusive clusters with two servers and a witness
 SHAPES = 0.2  # share of non-exclusive clusters with groups, weights, preferences or failover

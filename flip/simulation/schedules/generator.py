@@ -46,9 +46,9 @@ from flip.simulation.schedules.services import add_service, fence_faults, servic
 from flip.simulation.schedules.silence import SilentService, add_silent_role
 
 SHORTEST = 3.0  # minimum seconds during which faults occur
-LONGEST = 7.0  # maximum seconds
+LONGEST = 7.0  # maximum seconds during which faults occur
 FEWEST = 2  # minimum number of faults
-MOST = 9  # maximum number
+MOST = 9  # maximum number of faults
 NEAR = 0.4  # seconds; faults that nearly coincide expose more bugs
 ORPHANS = 0.3  # share of kernel lease schedules: an owner fails and its lease expires
 STOPS = 0.04  # share of non-exclusive schedules: `down` fails during a graceful shutdown

@@ -29,7 +29,7 @@ from flip.simulation.schedules.services import RENAMED, SERVICE_CHANGES, add_ser
 SIZES = [*[(3, 1, 2)] * 5, *[(3, 0, 3)] * 4, (4, 1, 3)]
 PAIRS = [(2, 0, 2)] * 2
 SHORTEST = 120  # minimum seconds for which a node stays behind
-LONGEST = 125  # maximum seconds
+LONGEST = 125  # maximum seconds for which a node stays behind
 FOUNDED = 3.0  # when the first revision is committed, if that precedes the lag
 BEGIN = 12.0  # when a node falls behind; the first leases have been granted by then
 SERVICES = 0.2  # share of the clusters with units, or with hooks beside the provider

@@ -1,8 +1,8 @@
 """Random services: the settings that give a system one, their faults and their changes.
 
 A service is what a system runs for a data point apart from its VIPs: systemd units, or hooks.
-The system is named "s", and its settings are in milliseconds. A seed must keep its schedule, so the
-order of the random draws must not change.
+The system is named "s", or "r" after the change "rename", and its settings are in milliseconds. A
+seed must keep its schedule, so the order of the random draws must not change.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from flip.config import System
+from flip.config.sections.exclusive import FENCED_PARTS
 from flip.config.sections.points import id_of
 from flip.simulation.placement import units_of
 from flip.simulation.scaling import configured
@@ -28,13 +29,24 @@ _CRASH_INTERVAL = 2.2  # seconds; longer than the longest `check_interval` that 
 RENAMED = "r"  # the system's name after a renaming
 SLOW = (0.7, 2.0, 6.0)  # seconds for a slow job: over any `hook_timeout`, and up to over a lease
 
+# Milliseconds that keep a lease valid under `flip.config.sections.exclusive.shortest_lease`.
+# With a provider, it must cover `ping_timeout`, a whole second, and the larger of `KERNEL_DELAY`
+# and `hook_timeout` + `GUARD_DELAY`.
+_LONGEST_HOOK_TIMEOUT = 600  # with `GUARD_DELAY`, this stays below `KERNEL_DELAY`
+_LEASE_ABOVE_PING = 2000  # the rule needs 2100, but the drawn leases already satisfy it
+# With a fence, it must be at least `FENCED_PARTS` * (`ping_timeout` + a whole second).
+_WHOLE_SECOND = 1000
+_FENCED_PING_TIMEOUT = 500
+
 Settings = dict[str, Any]
 
 
 def add_service(rng: random.Random, config: Settings) -> None:
     """Give the system units, or hooks beside its provider."""
     system = config["cluster"]["system"]["s"]
-    system["hook_timeout"] = min(system.get("hook_timeout", 600), 600)
+    system["hook_timeout"] = min(
+        system.get("hook_timeout", _LONGEST_HOOK_TIMEOUT), _LONGEST_HOOK_TIMEOUT
+    )
     if rng.random() < 0.75:
         del system["data"][1:]
     if "provider" in system and rng.random() < HOOKS:
@@ -49,13 +61,18 @@ def add_service(rng: random.Random, config: Settings) -> None:
     if rng.random() < VERIFIED:
         _set_verify(rng, system)
     if "provider" in system and "lease" in system:
-        system["lease"] = max(system["lease"], config["ping_timeout"] + 2000)
+        system["lease"] = max(system["lease"], config["ping_timeout"] + _LEASE_ABOVE_PING)
     if system.get("exclusive") and rng.random() < FENCED:
-        config["ping_timeout"] = 500
-        system |= {"fence": "watchdog", "lease": 4500}
+        config["ping_timeout"] = _FENCED_PING_TIMEOUT
+        system |= {"fence": "watchdog", "lease": _fenced_lease(_FENCED_PING_TIMEOUT)}
     if rng.random() < 0.7:
         for setting in STATE_HOOKS:
             del system[setting]
+
+
+def _fenced_lease(ping_timeout: int) -> int:
+    """Return the shortest lease that a fence allows for a `ping_timeout` of 334 ms or more."""
+    return FENCED_PARTS * (ping_timeout + _WHOLE_SECOND)
 
 
 def _set_units(rng: random.Random, system: Settings) -> None:
@@ -135,11 +152,17 @@ def fence_faults(rng: random.Random, config: Mapping[str, Any], duration: float)
     slow = f"slow-stop {id}:{SLOW[-1]:g}s@{soon}" if system.units else stuck
     return rng.choice(
         (
+            # The daemon and its guard both die.
             [f"kill {id}@{soon}", f"kill-guard {id}@{at}"],
+            # The daemon and its guard both freeze.
             [f"freeze {id}@{soon}", f"freeze-guard {id}@{soon}"],
+            # Only the guard is slow.
             [f"slow-guard {id}@{soon}"],
+            # The node loses its lease, and its service stops late or never.
             [rng.choice((slow, stuck)), f"{rng.choice(('cut', 'kill'))} {id}@{lasting}"],
+            # A planned handover, in which the service stops late or never.
             [slow, f"{rng.choice(('drain', 'leave'))} {id}@{lasting}"],
+            # The watchdog device is unavailable.
             [f"no-watchdog {id}@{soon}"],
         )
     )
@@ -192,7 +215,7 @@ def _toggle_verify(rng: random.Random, description: Settings) -> None:
 def _toggle_fence(rng: random.Random, description: Settings) -> None:
     system = main_system(description)
     if system.pop("fence", None) is None:
-        system |= {"fence": "watchdog", "lease": 3 * (description.get("ping_timeout", 0) + 1000)}
+        system |= {"fence": "watchdog", "lease": _fenced_lease(description.get("ping_timeout", 0))}
 
 
 SERVICE_CHANGES: dict[str, Callable[[random.Random, Settings], None]] = {
