@@ -172,7 +172,7 @@ class AcceptorSet:
         return self.deciding(self._acceptor_store.state.document).disks.get(self.me) == self.disk
 
     def applicants(self) -> dict[str, str]:
-        """Return the peers that ask to catch up, with their storage, except those confirmed down."""
+        """Return the storage of the peers that ask to catch up, except those confirmed down."""
         return {id: disk for id, disk in self.disks.items() if id not in self._roster.confirmed}
 
     def _is_lost(self, id: str, disk: str) -> bool:
