@@ -1,8 +1,8 @@
 """Redaction of secrets in messages: a program's arguments, and a URL after its host and port.
 
-`redact_urls` and `redact_arguments` take parsed values. The two `_IN_JSON` patterns are for
-`flip.config.parsing.syntax`, which quotes lines of a file that cannot be parsed, and masks their
-group 1.
+`redact_urls` and `redact_arguments` take parsed values, and `redact_urls_in_json` takes JSON text.
+The two `_IN_JSON` patterns also serve `flip.config.parsing.syntax`, which quotes lines of a file
+that cannot be parsed. It masks their only group, `secret`.
 """
 
 from __future__ import annotations
@@ -10,27 +10,46 @@ from __future__ import annotations
 import re
 from typing import Any
 
-# The part of a URL that may be shown, from "://" on. The URL may be malformed, so a host matches
-# only if it cannot be the start of "user:password@". Otherwise, all after "://" is hidden.
-_PUBLIC = r"""
-    :(?:\\?/){2}                                # JSON may escape the slashes
-    (?>(?: (?:\[[\w:.%]+\] | [\w.-]+) (?::\d+)? # host and port
-        (?:/ | (?=[?\#"\s]|$))                  # which the path, query or end must follow
-    )?)                                         # not `?+`, which is faulty before Python 3.11.5
-"""
-_URL_IN_TEXT = re.compile(rf"({_PUBLIC})\S+", re.VERBOSE)
-# Group 1 is the confidential rest, up to the end of the JSON string.
-URL_IN_JSON = re.compile(rf'{_PUBLIC}((?:[^"\\\n]|\\.)+)', re.VERBOSE)
+
+def _url_pattern(character: str) -> re.Pattern[str]:
+    """Return a pattern for a URL from "://" on, whose group `secret` must not be shown.
+
+    The URL may be malformed, so a host is hidden if it could be the start of "user:password@"::
+
+        https://host:81/path?token    https://host:81/...
+        https://user:password@host    https://...
+        https://user:1234/x@host      https://...          (the port may be a password)
+
+    A user name that has an unescaped "/", "?" or "#" before any colon is still taken for a host.
+
+    :param character: a pattern for one character of the URL, which thus decides where it ends.
+    """
+    return re.compile(
+        rf"""
+        :(?:\\?/){{2}}                          # JSON may escape the slashes
+        (?>(?: (?:\[[\w:.%]+\] | [\w.-]+)       # the host
+            (?: :(?!{character}*@) \d+ )?       # the port, unless an "@" follows
+            (?:/ | (?=[?\#"\s]|$))              # the path, query or end must come next
+        )?)                                     # not `?+`, which is faulty before Python 3.11.5
+        (?P<secret>{character}+)
+        """,
+        re.VERBOSE,
+    )
+
+
+_URL_IN_TEXT = _url_pattern(r"\S")  # ends at white space
+URL_IN_JSON = _url_pattern(r'(?:[^"\\\n]|\\.)')  # ends with the JSON string
 
 # The names of the settings whose value is a program.
 _PROGRAM_SETTING = re.compile(r"alive|down|verify|run|on_acquire|on_release|notify(?:_\w+)?")
 _STRING = r'"(?:[^"\\\n]|\\.)*"?'  # a JSON string, even without its closing quote
-# Group 1 is the arguments in a program's list, as far as they can be found in invalid JSON.
+# `secret` is the arguments in a program's list, as far as they can be found in invalid JSON. In
+# `"run": ["curl", "-u", "me:password"]`, it is all between `"curl"` and `]`.
 ARGUMENTS_IN_JSON = re.compile(
     rf"""
     \b(?:{_PROGRAM_SETTING.pattern})"?\s*:\s*   # the setting
-    \[\s*{_STRING}                      # the start of the list, and the program
-    ((?:{_STRING}|[^\]"{{}}:])*)        # up to "]" or, if that is missing, a brace or colon
+    \[\s*{_STRING}                              # the start of the list, and the program
+    (?P<secret>(?:{_STRING}|[^\]"{{}}:])*)      # up to "]" or, if that is missing, a brace or colon
     """,
     re.VERBOSE,
 )
@@ -38,7 +57,16 @@ ARGUMENTS_IN_JSON = re.compile(
 
 def redact_urls(text: str) -> str:
     """Replace the credentials, path, query and fragment of each URL in `text` with "..."."""
-    return _URL_IN_TEXT.sub(r"\1...", text)
+    return _URL_IN_TEXT.sub(_without_secret, text)
+
+
+def redact_urls_in_json(text: str) -> str:
+    """Redact like `redact_urls`, but hide each URL up to the end of its JSON string."""
+    return URL_IN_JSON.sub(_without_secret, text)
+
+
+def _without_secret(url: re.Match[str]) -> str:
+    return url[0].removesuffix(url["secret"]) + "..."
 
 
 def redact_arguments(setting: object, value: Any) -> Any:

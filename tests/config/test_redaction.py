@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, contains_string, equal_to, not_
 
+from flip.config.changes.merge import MergeConflict
 from flip.config.redaction import redact_urls
 from tests.cli.case import CommandCase
 
@@ -26,6 +27,18 @@ class RedactionTests(CommandCase):
             (f"http://{TOKEN}:1@a/", "http://..."),
         ):
             assert_that(redact_urls(url), equal_to(redacted))
+
+    def test_password_that_begins_with_digits_is_not_taken_for_a_port(self):
+        for separator in "/?#":
+            url = f"https://{TOKEN}:1234{separator}x@host"
+            assert_that(redact_urls(url), equal_to("https://..."))
+            self.path.write_text(f'{{"http":"{url}",,}}')
+            self.assert_refused_without_token()
+
+    def test_merge_conflict_hides_each_url_up_to_the_end_of_its_string(self):
+        conflict = MergeConflict(("check",), {"http": f"http://a/x {TOKEN}"}, "http://b:81")
+        expected = '{"http": "http://a/..."} in the file, "http://b:81" in the cluster'
+        assert_that(str(conflict), contains_string(expected))
 
     def test_malformed_or_misplaced_url_is_not_quoted(self):
         url = f"http://a/?t={TOKEN}"

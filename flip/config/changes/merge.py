@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from flip.config.changes.canonical import Values, by_name, canonical, identical, is_name_list
 from flip.config.locations import JsonPath, place, printable
-from flip.config.redaction import redact_arguments, redact_urls
+from flip.config.redaction import redact_arguments, redact_urls_in_json
 
 ABSENT: Any = object()  # the value of a setting that is not set
 LONGEST = 200  # the most characters of a value that a conflict report shows
@@ -134,5 +134,5 @@ def _shown(path: JsonPath, value: Any) -> str:
     if value is ABSENT:
         return "absent"
     value = redact_arguments(path[-1], value)
-    text = printable(redact_urls(json.dumps(value, ensure_ascii=False)))
+    text = printable(redact_urls_in_json(json.dumps(value, ensure_ascii=False)))
     return text if len(text) <= LONGEST else f"{text[:LONGEST]}..."
