@@ -33,7 +33,8 @@ class EligibilityTests(AddressesCase):
     def test_non_blocking_setting_raises_an_alarm_and_moves_nothing(self):
         self.build()
         alarms, held = [], self.kernel.ips()
-        self.addresses.remembering()["links"]._alarm = lambda *alarm: alarms.append(alarm)
+        settings = self.addresses.remembering()["links"]._settings
+        settings._alarm = lambda *alarm: alarms.append(alarm)
         for self.kernel.flaw in (REASON, REASON, None):
             self.change(None)
             assert_that((self.reasons(), self.kernel.ips()), equal_to((None, held)))
