@@ -7,8 +7,10 @@ that it is a duplicate. `flip.addresses.duplicates` asks for later probes.
 
 A *conflict* is a data point whose last probe got a reply. Before the acquisition, it blocks the
 data point only in a *waiting system*, one with `on_conflict: wait`. A conflict of a held data point
-is *open*: it has an entry in `_announced_at`, and is probed and announced periodically until
-`SILENT_PROBES` probes in a row get no reply.
+is *open*: it is probed and announced periodically until `SILENT_PROBES` probes in a row get no
+reply. `ConflictDetector` lists the states.
+
+A probe that cannot be sent is logged, and counts as unanswered.
 """
 
 from __future__ import annotations
@@ -16,8 +18,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
@@ -52,12 +55,12 @@ _log = Logger()
 
 
 class OpenConflict(Memory, frozen=True):
-    """A data point for which another host answered the last probe; it need not be held.
+    """A conflict in any state, open or not, as it is passed to the next run.
 
     :ivar duplicate: whether this node held it then.
     :ivar owner: its suspected or down owner.
     :ivar announced: when this node last announced it against the other host; None unless the
-        conflict is open in the sense of this module.
+        conflict is open.
     """
 
     point: tuple[str, str]
@@ -88,6 +91,19 @@ class _Probe:
     held: bool
     attempt: int = 1
     found: tuple[Address, str] | None = None
+
+
+class _Finding(NamedTuple):
+    """What the conflicts in one event have in common.
+
+    :ivar owner: the suspected or down owner, if there is one.
+    :ivar reaction: completes the sentence "this node ...".
+    """
+
+    system: str
+    mac: str
+    owner: str | None
+    reaction: str
 
 
 class WantedPoints(Protocol):
@@ -129,14 +145,71 @@ class ConditionLog(Protocol):
         """Record the end of a problem."""
 
 
+class _ConflictEvents:
+    """Combines new and resolved conflicts into few events; one host may answer for thousands."""
+
+    def __init__(self, events: ConditionLog) -> None:
+        self._events = events
+        self._new: list[Point] = []
+        self._resolved: list[Point] = []
+
+    def add_new(self, point: Point) -> None:
+        self._new.append(point)
+
+    def add_resolved(self, point: Point) -> None:
+        self._resolved.append(point)
+
+    def report_new(self, finding_for: Callable[[Point], tuple[_Finding, str] | None]) -> None:
+        """Record one event for each distinct finding.
+
+        :param finding_for: returns a conflict's finding and IP, or None if it has ended.
+        """
+        points = self._new
+        self._new = []
+        ips_by_finding: dict[_Finding, list[str]] = {}
+        for finding, ip in filter(None, map(finding_for, dict.fromkeys(points))):
+            ips_by_finding.setdefault(finding, []).append(ip)
+        for finding, ips in ips_by_finding.items():
+            although = "" if finding.owner is None else f" although {finding.owner} is down"
+            text = f"{finding.system}: {finding.mac} answers for {few(ips)}{although}"
+            self._events.warn("address-conflict", f"{text}; this node {finding.reaction}")
+
+    def report_resolved(self) -> None:
+        """Record one event for each system with resolved conflicts."""
+        resolved = self._resolved
+        self._resolved = []
+        for system in dict.fromkeys(system for system, _ in resolved):
+            data = few([datum for name, datum in resolved if name == system])
+            text = f"{system}: no other host answers for {data} any more"
+            self._events.note("address-conflict", text)
+
+
 class ConflictDetector:
     """Tracks which other hosts answer for this node's current and prospective VIPs.
 
-    A conflict gets its next probe from a timer: `_check_held` if it is open, and `_recheck` if it
-    blocks an acquisition. An open conflict is a *duplicate* only once a probe that was sent after
-    the acquisition has a reply, because an earlier reply may have come from the previous owner.
-    `_forget` drops a data point's probe, result and timer, but leaves it in `_unprobed`.
+    A data point is in one of these states, and may also have one probe in flight::
 
+        state      listed in                  next probe
+        clear      nothing                    on demand, or from `_unprobed` once it is held
+        noted      `answered`                 at its acquisition, which it does not block
+        blocking   `answered`                 `_recheck`, every `WAIT_INTERVAL`
+        open       also in `_announced_at`    `_check_held`, every `HELD_INTERVAL` or more
+        duplicate  also in `_duplicates`      the same
+
+    These events change the state::
+
+        a reply, while it is not held            blocking in a waiting system; otherwise noted
+        a reply, if it was acquired meanwhile    open; the previous owner may have replied
+        a reply to a probe sent while held       duplicate
+        silence, while it is noted               clear
+        `SILENT_PROBES` silent probes in a row   clear
+        a release, seen around the next probe    probed again if still wanted; otherwise clear
+        `_forget`                                clear; a probe in flight is ignored
+
+    `_unprobed` and `_suspected_owners` only say why a data point is probed, and are independent
+    of its state. `_forget` leaves it in the former, and the end of a conflict in the latter.
+
+    :param kernel: sends the probes; in a node, this is the `AnnouncementGate`.
     :param systems: the systems that use this provider, by name.
     :ivar ready: whether the kernel is available; nothing is probed before that.
     :ivar answered: the address and the responder's MAC for each data point whose last probe got a
@@ -160,29 +233,28 @@ class ConflictDetector:
         self._roster = roster
         self._wanted = wanted
         self._held = held
-        self._events = events
+        self._events = _ConflictEvents(events)
         self._observers: list[Callable[[Duplicates], None]] = []
         self._timers = Timers(clock)
         # The probes.
         self._unprobed: dict[Point, None] = {}  # acquired data points, in the order to probe them
         self._probes: dict[Point, _Probe] = {}  # in flight
-        self._probed_at: dict[Point, float] = {}  # when the last probe completed, or `EXPIRED`
+        # When the last probe completed, or `EXPIRED`; every conflict has an entry.
+        self._probed_at: dict[Point, float] = {}
         # Why a data point is probed, apart from its acquisition.
         self._suspected_owners: dict[Point, str] = {}  # its owner is suspected or down
         self._announced_by_other: set[Point] = set()  # held, and announced by another host
         # The conflicts of held data points.
         self._duplicates: dict[Point, tuple[Address, str]] = {}  # the entry of `answered`
         self._announced_at: dict[Point, float] = {}  # the last announcement of each open conflict
-        # The news for the next `_report_all`.
-        self._unreported: list[Point] = []
-        self._resolved: list[Point] = []
         self.ready = False
         self.switch(systems)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration, and forget the data points that it removes."""
         self._systems = systems
-        for point in {*self._suspected_owners, *self._probes, *self._probed_at, *self._unprobed}:
+        tracked = {*self._suspected_owners, *self._probes, *self._probed_at, *self._unprobed}
+        for point in tracked:
             name, datum = point
             if name not in systems or datum not in systems[name].points:
                 self._forget(point)
@@ -258,6 +330,10 @@ class ConflictDetector:
         system, _ = point
         return system in self._waiting_systems
 
+    def _is_open(self, point: Point) -> bool:
+        """Return whether a data point's conflict is open, or a duplicate."""
+        return point in self._announced_at
+
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point must not be acquired yet, or None; start a probe if needed."""
         point = system, datum
@@ -276,10 +352,14 @@ class ConflictDetector:
 
     def acquired(self, points: Iterable[Point]) -> None:
         """Schedule a probe of newly acquired data points, to detect duplicates."""
+        self._enqueue(points)
+
+    def _enqueue(self, points: Iterable[Point]) -> None:
+        """Queue held data points for `_probe_acquired`, and void their earlier results."""
         for point in points:
             self._unprobed[point] = None
             self._probed_at[point] = EXPIRED
-            if self.ready and point in self.answered and point not in self._announced_at:
+            if self.ready and point in self.answered and not self._is_open(point):
                 self._probe(point)  # the earlier reply may be from an owner that has released it
         if self._unprobed and self.ready:
             self._timers.ensure(PROBE_DELAY, self._probe_acquired)
@@ -291,12 +371,12 @@ class ConflictDetector:
         """
         if claimed:
             self._announced_by_other.add(point)
-        self.acquired((point,))
+        self._enqueue((point,))
 
     def verify(self, points: Iterable[Point]) -> None:
         """Probe held data points now, unless they are already waiting for a probe."""
         for point in points:
-            scheduled = point in self._unprobed or point in self._announced_at
+            scheduled = point in self._unprobed or self._is_open(point)
             if self.ready and self._held.holds(point) and not scheduled:
                 self._probe(point)
 
@@ -305,7 +385,7 @@ class ConflictDetector:
         self._forget(point)
 
     def memory(self) -> ConflictsMemory:
-        """Return the open conflicts."""
+        """Return all conflicts."""
         conflicts = (
             OpenConflict(
                 point,
@@ -320,7 +400,7 @@ class ConflictDetector:
         return ConflictsMemory(tuple(conflicts))
 
     def resume(self, memory: ConflictsMemory) -> None:
-        """Keep the previous run's conflicts open until a probe finds them resolved."""
+        """Keep the previous run's conflicts until a probe finds them resolved."""
         for conflict in memory.conflicts:
             point = conflict.point
             name, datum = point
@@ -352,8 +432,8 @@ class ConflictDetector:
             if not self._held.holds(point):
                 self._announced_by_other.discard(point)
                 continue  # `obstacle` probes it if it is wanted again
-            if point in self._announced_at:
-                continue  # an open conflict has its own timer
+            if self._is_open(point):
+                continue  # `_check_held` probes it
             if point in self.answered:  # for example, the kernel of a node whose daemon died
                 self._schedule_held_check(point)
             else:
@@ -362,6 +442,7 @@ class ConflictDetector:
             self._timers.start(PAUSE, self._probe_acquired)
 
     def _is_stale(self, point: Point) -> bool:
+        """Return whether a data point lacks a result that is recent enough for an acquisition."""
         return self._clock.seconds() - self._probed_at.get(point, EXPIRED) >= FRESH
 
     def _probe(self, point: Point, attempt: int = 1) -> None:
@@ -381,14 +462,16 @@ class ConflictDetector:
         if may_permit_acquisition:
             self._timers.start(REPEAT_PAUSE, self._repeat, point, probe, tuple(addresses), REPEATS)
         for address in addresses:
-            self._kernel.probe(address).addErrback(self._probe_failed).addCallback(
-                self._completed, point, address, probe
-            )
+            self._send(address).addCallback(self._completed, point, address, probe)
 
     def _repeat(
         self, point: Point, probe: _Probe, addresses: tuple[Address, ...], left: int
     ) -> None:
-        """Send a pending probe again, `left` times, in case it or its reply was lost."""
+        """Send a pending probe again, `left` times, in case it or its reply was lost.
+
+        Only the original completes the probe. A repeat can add a reply, but never delays the
+        result, unlike the further attempts of `_retry_silent`.
+        """
 
         def replied(mac: str | None, address: Address) -> None:
             if mac is not None:
@@ -397,9 +480,13 @@ class ConflictDetector:
         if self._probes.get(point) is not probe:
             return
         for address in addresses:
-            self._kernel.probe(address).addErrback(self._probe_failed).addCallback(replied, address)
+            self._send(address).addCallback(replied, address)
         if left > 1:
             self._timers.start(REPEAT_PAUSE, self._repeat, point, probe, addresses, left - 1)
+
+    def _send(self, address: Address) -> Deferred[str | None]:
+        """Probe one address; fire with the responder's MAC, or None after silence or an error."""
+        return self._kernel.probe(address).addErrback(self._probe_failed)
 
     def _probe_failed(self, failure: Failure) -> None:
         _log.warn("cannot probe for address conflicts: {error}", error=failure.getErrorMessage())
@@ -420,19 +507,28 @@ class ConflictDetector:
         if probe.held and not self._held.holds(point):
             self._released(point)  # handed over, so the next owner may have replied
             return
-        blocks_acquisition = not probe.held and point in self.answered and self._is_waiting(point)
-        is_open = self._held.holds(point) and point in self._announced_at
-        is_silent = probe.found is None
-        if is_open and is_silent and probe.attempt == 1:
-            self._held.reclaim(point)  # if that host is gone, its clients must not wait
-        would_end_conflict = is_silent and (blocks_acquisition or is_open)
-        if would_end_conflict and probe.attempt < SILENT_PROBES:
-            self._probe(point, probe.attempt + 1)
+        if probe.found is None and self._retry_silent(point, probe):
             return
-        self._probed_at[point] = EXPIRED if probe.held else self._clock.seconds()
         if probe.held:
+            self._probed_at[point] = EXPIRED
             self._set_duplicate(point, probe.found)
+        else:
+            self._probed_at[point] = self._clock.seconds()
         self._record(point, probe.found)
+
+    def _retry_silent(self, point: Point, probe: _Probe) -> bool:
+        """Probe again if silence would end an open or blocking conflict too early.
+
+        Return whether the result is left to that further attempt.
+        """
+        is_blocking = not probe.held and point in self.answered and self._is_waiting(point)
+        is_open = self._held.holds(point) and self._is_open(point)
+        if is_open and probe.attempt == 1:
+            self._held.reclaim(point)  # if that host is gone, its clients must not wait
+        if (is_blocking or is_open) and probe.attempt < SILENT_PROBES:
+            self._probe(point, probe.attempt + 1)
+            return True
+        return False
 
     def _set_duplicate(self, point: Point, reply: tuple[Address, str] | None) -> None:
         """Store the address and MAC that answered for a held data point; None removes them."""
@@ -455,29 +551,33 @@ class ConflictDetector:
             self._wanted.mark(*point)
 
     def _record(self, point: Point, reply: tuple[Address, str] | None) -> None:
-        """Store a probe's reply and schedule the next probe, or end the conflict without one."""
-        before = self.answered.pop(point, None)
-        if reply is not None:
+        """Apply the final result of a probe, and tell the reconciler if it waits for that."""
+        had_conflict = self.answered.pop(point, None) is not None
+        if reply is None:
+            self._end_conflict(point)
+        else:
             self.answered[point] = reply
             # An owner that is only suspected may well be alive; `learn` reports once it is down.
-            if before is None and self._owner_state(point) in (None, State.DOWN):
+            if not had_conflict and self._owner_state(point) in (None, State.DOWN):
                 self._report(point)
-            if self._held.holds(point):
-                self._schedule_held_check(point)
-            elif self._is_waiting(point):
-                self._cancel_next_probe(point)  # a second owner may have failed in the meantime
-                self._timers.start(WAIT_INTERVAL, self._recheck, point)
-        else:
-            self._end_conflict(point)
+            self._schedule_next_probe(point)
         if self._is_waiting(point) and not self._held.holds(point):
             self._wanted.mark(*point)
+
+    def _schedule_next_probe(self, point: Point) -> None:
+        """Make a conflict open or blocking; one that is only noted gets no timer."""
+        if self._held.holds(point):
+            self._schedule_held_check(point)
+        elif self._is_waiting(point):
+            self._cancel_next_probe(point)  # a second owner may have failed in the meantime
+            self._timers.start(WAIT_INTERVAL, self._recheck, point)
 
     def _end_conflict(self, point: Point) -> None:
         """Close a conflict, or win back the neighbours from a host that has only announced."""
         was_open = self._announced_at.pop(point, None) is not None
         if was_open:
             self._cancel_next_probe(point)
-            self._resolved.append(point)
+            self._events.add_resolved(point)
             self._report_soon()
         elif point in self._announced_by_other and self._held.holds(point):
             self._held.reclaim(point)
@@ -520,45 +620,33 @@ class ConflictDetector:
         return [point for point, owner in self._suspected_owners.items() if owner == member]
 
     def _report(self, point: Point) -> None:
-        """Queue a conflict for a combined event, because one host may answer for thousands."""
+        """Queue an event about a data point, if it has a conflict."""
         if point in self.answered:
-            self._unreported.append(point)
+            self._events.add_new(point)
             self._report_soon()
 
     def _report_soon(self) -> None:
         self._timers.ensure(REPORT_DELAY, self._report_all)
 
     def _report_all(self) -> None:
-        self._report_new_conflicts()
-        self._report_resolved()
+        self._events.report_new(self._finding)
+        self._events.report_resolved()
         self._report_duplicates()
 
-    def _report_new_conflicts(self) -> None:
-        unreported = self._unreported
-        self._unreported = []
-        grouped_ips: dict[tuple[str, str, str | None, bool], list[str]] = {}
-        for point in dict.fromkeys(unreported):
-            if point in self.answered:
-                address, mac = self.answered[point]
-                owner = self._suspected_owners.get(point)
-                also_held = owner is None and self._held.holds(point)
-                system, _ = point
-                grouped_ips.setdefault((system, mac, owner, also_held), []).append(address.ip)
-        for (system, mac, owner, also_held), ips in grouped_ips.items():
-            although = f" although {owner} is down" if owner is not None else ""
-            reaction = "is waiting" if system in self._waiting_systems else "takes over anyway"
-            if also_held:
-                reaction = "also holds it, so neighbours may reach either host"
-            text = f"{system}: {mac} answers for {few(ips)}{although}"
-            self._events.warn("address-conflict", f"{text}; this node {reaction}")
-
-    def _report_resolved(self) -> None:
-        resolved = self._resolved
-        self._resolved = []
-        for system in dict.fromkeys(system for system, _ in resolved):
-            data = few([datum for name, datum in resolved if name == system])
-            text = f"{system}: no other host answers for {data} any more"
-            self._events.note("address-conflict", text)
+    def _finding(self, point: Point) -> tuple[_Finding, str] | None:
+        """Return how to report a conflict, and the IP that was answered; None if it has ended."""
+        if point not in self.answered:
+            return None
+        address, mac = self.answered[point]
+        system, _ = point
+        owner = self._suspected_owners.get(point)
+        if owner is None and self._held.holds(point):
+            reaction = "also holds it, so neighbours may reach either host"
+        elif self._is_waiting(point):
+            reaction = "is waiting"
+        else:
+            reaction = "takes over anyway"
+        return _Finding(system, mac, owner, reaction), address.ip
 
     def _report_duplicates(self) -> None:
         duplicated: dict[str, dict[str, list[str]]] = {}
@@ -568,6 +656,7 @@ class ConflictDetector:
             observer(duplicated)
 
     def _forget(self, point: Point) -> None:
+        """Make a data point clear, without an event about its resolution."""
         self._suspected_owners.pop(point, None)
         self._probes.pop(point, None)
         self.answered.pop(point, None)

@@ -6,6 +6,9 @@ host and after the network has changed.
 `detect` is the rule: a VIP belongs on the interface that has its subnet. `InterfaceDetector`
 applies it after each change of the network, and `DetectionReport` makes the node ineligible for a
 system in which it fails.
+
+An interface that is not known has one of three forms. The addresses of a configured route have an
+empty name, and its `dev` is `UNDETECTED`. The config of a provider call gets `NOWHERE`.
 """
 
 from __future__ import annotations
@@ -158,8 +161,11 @@ class InterfaceDetector:
         self._changed = changed
         self._subnets: Subnets | None = None  # None until the kernel is available
         self._detected: dict[Point, str] = {}
-        self._relied_on: set[str] = set()  # detected interfaces that have been up
-        # The interfaces that the last configuration change has set in place of detected ones.
+        # Detected interfaces that have been up. Their subnets still count without a carrier,
+        # because Linux keeps routing through them.
+        self._relied_on: set[str] = set()
+        # The interfaces that the last configuration change has set in place of detected ones. A
+        # data point that is held on a different one has to move.
         self._newly_configured: dict[Point, str] = {}
         self._configured: Mapping[str, System] = {}
         self._timers = Timers(clock)
@@ -179,7 +185,11 @@ class InterfaceDetector:
 
     def evaluate(self) -> None:
         """Detect the interfaces now; call only once the kernel is available."""
-        self._update(patient=False)
+        subnets = self._read_subnets()
+        self._restart_timers(subnets)
+        if subnets != self._subnets:
+            self._adopt(subnets)
+        self._report_change()
 
     def stop(self) -> None:
         """Cancel the timers."""
@@ -239,7 +249,16 @@ class InterfaceDetector:
             self._timers.ensure(0, self._check)
 
     def _check(self) -> None:
-        self._update(patient=True)
+        """Detect the interfaces after a network event; a new problem gets `GRACE` to end."""
+        subnets = self._read_subnets()
+        unchanged = subnets == self._subnets
+        if not unchanged and self._has_new_problem(subnets):
+            self._timers.ensure(GRACE, self.evaluate)
+            return
+        self._restart_timers(subnets)
+        if not unchanged:
+            self._adopt(subnets)
+            self._report_change()
 
     def _read_subnets(self) -> Subnets:
         """Return the subnets that the host has now."""
@@ -250,24 +269,14 @@ class InterfaceDetector:
         links = kernel.links()
         return subnets_of(addresses, links, self._vips, kernel.outgoing, self._relied_on)
 
-    def _update(self, *, patient: bool) -> None:
-        """Detect the interfaces again, and report the changes.
-
-        :param patient: whether a network event is the cause. A new problem then gets `GRACE` to
-            resolve itself, and nothing is reported if the subnets are unchanged.
-        """
-        subnets = self._read_subnets()
-        unchanged = subnets == self._subnets
-        if patient and not unchanged and self._has_new_problem(subnets):
-            self._timers.ensure(GRACE, self.evaluate)
-            return
+    def _restart_timers(self, subnets: Subnets) -> None:
+        """End any grace period, and poll while an interface without carrier shares a subnet."""
         self._timers.clear()
-        if subnets.diverted:  # see `RECHECK`
+        if subnets.diverted:  # Linux may route such a subnet through either interface
             self._timers.start(RECHECK, self._check_soon)
-        if not unchanged:
-            self._adopt(subnets)
-        if unchanged and patient:
-            return
+
+    def _report_change(self) -> None:
+        """Call `changed` with the held data points that belong on a different interface."""
         wanted = self._detected | self._newly_configured
         self._newly_configured = {}
         held = (point for point in wanted if point in self._managed)
@@ -295,8 +304,8 @@ class InterfaceDetector:
                 (name, datum): interface for datum, interface in detected.interfaces.items()
             }
             # A held data point keeps its routes and its link monitoring without its subnet.
-            held = self._current_interfaces(name, system)
-            systems[name] = with_interfaces(system, {**held, **detected.interfaces})
+            current = self._current_interfaces(name, system)
+            systems[name] = with_interfaces(system, {**current, **detected.interfaces})
             if detected.problem is not None:
                 problems[name] = detected.problem
         self.systems = systems

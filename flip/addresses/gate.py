@@ -86,7 +86,7 @@ class AnnouncementGate:
         self._kernel = kernel
         self._rng = rng
         self._has_quorum = has_quorum
-        self._links: dict[str, PassiveLink] = {}  # empty while this node has quorum
+        self._passive_links: dict[str, PassiveLink] = {}  # empty while this node has quorum
         self._view = view
         self._timers = Timers(clock)
         self._muted = _Muting([], [])  # what the kernel currently mutes
@@ -125,7 +125,11 @@ class AnnouncementGate:
         )
 
     def leave_muted(self) -> MutedVips | None:
-        """Keep the VIPs muted through a graceful restart; return what the next run must resume."""
+        """Keep the VIPs muted through a graceful restart; return what the next run must resume.
+
+        The kernel keeps a copy of the muting for `RESTART_GRACE`, tied to a file descriptor. The
+        next run inherits that, and ends the copy in `resume` once its own muting is in place.
+        """
         entirely, requests = self._wanted_muting()
         if not (entirely or requests):
             return None
@@ -135,18 +139,18 @@ class AnnouncementGate:
             self._report_refusal(str(error))
             return None
         ips = frozenset(map(_zoned, entirely))
-        deaf = frozenset(name for name, link in self._links.items() if link.deaf)
+        deaf = frozenset(name for name, link in self._passive_links.items() if link.deaf)
         contested = ips if len(ips) <= LISTED else None  # None: treat every VIP as contested
         return MutedVips(descriptor, contested, deaf)
 
     def resume(self, left: MutedVips) -> None:
         """Take over the previous run's muting without a gap, once the kernel has started."""
         self.evaluate()
-        for name, link in self._links.items():
+        for name, link in self._passive_links.items():
             if name in left.deaf:
                 link.deafen()
             for address in self._present(name):
-                # None stands for all; see `leave_muted`.
+                # None stands for all. A link-local IP may be listed with or without its interface.
                 if left.contested is None or left.contested & {address.ip, _zoned(address)}:
                     link.contest(address)
         self._mute()
@@ -181,15 +185,18 @@ class AnnouncementGate:
         mac = await self._kernel.probe(address)
         if mac is not None:
             self.heard(address.interface, address.ip, claimed=True)
-            # The other host may have answered from a virtual MAC that this node has too.
-            shared = Macvlan(address.interface, bytes.fromhex(mac.replace(":", "")))
-            if self._first_on(shared) is not None:
+            if (shared := self._own_macvlan(address.interface, mac)) is not None:
                 await self.refresh(shared)  # the reply has led switches to the other host
         return mac
 
+    def _own_macvlan(self, parent: str, mac: str) -> Macvlan | None:
+        """Return the macvlan on which this host has VIPs with this virtual MAC, or None."""
+        macvlan = Macvlan(parent, bytes.fromhex(mac.replace(":", "")))  # these determine its name
+        return None if self._first_on(macvlan) is None else macvlan
+
     def heard(self, interface: str, ip: str, claimed: bool) -> None:
         """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
-        link = self._links.get(interface)
+        link = self._passive_links.get(interface)
         if link is None or ip not in self._view.current.vips:
             return
         for address in self._kernel.places(ip):
@@ -223,7 +230,10 @@ class AnnouncementGate:
     def _present(self, interface: str | None = None) -> list[Address]:
         """Return the VIPs on this host or on one link, including those left by a previous run."""
         links = self._kernel.links()
-        names = {name for name in links if interface in (None, parent_of(name, links))}
+        if interface is None:
+            names = set(links)
+        else:  # the link itself, and its macvlans
+            names = {name for name in links if parent_of(name, links) == interface}
         present = self._kernel.addresses()
         return [
             address for address in present if address.interface in names and self._is_vip(address)
@@ -235,38 +245,43 @@ class AnnouncementGate:
         ip = address.ip
         if ip not in view.link_local:
             return ip in view.vips
-        return listed_as(address, view.link_local[ip], self._kernel.links()) is not None
+        vip_on_same_link = listed_as(address, view.link_local[ip], self._kernel.links())
+        return vip_on_same_link is not None
 
     def _link_of(self, address: Address) -> PassiveLink | None:
         """Return an address's `PassiveLink`, started if need be; None if it cannot be probed."""
         links = self._kernel.links()
         name = parent_of(address.interface, links)
-        if name not in self._links and not self._timers.stopped and can_probe(links.get(name)):
+        if (
+            name not in self._passive_links
+            and not self._timers.stopped
+            and can_probe(links.get(name))
+        ):
             kernel = self._kernel
             vips = partial(self._present, name)
             neighbours = NeighbourCheck(kernel, name, self._view)
-            self._links[name] = PassiveLink(
+            self._passive_links[name] = PassiveLink(
                 self._clock, kernel, self._rng, name, neighbours, vips=vips, changed=self._mute_soon
             )
-        return self._links.get(name)
+        return self._passive_links.get(name)
 
     def _discard_links(self) -> None:
-        for link in self._links.values():
+        for link in self._passive_links.values():
             link.stop()
-        self._links.clear()
+        self._passive_links.clear()
 
     def _is_muting(self) -> bool:
         return bool(self._muted.entirely or self._muted.requests)
 
     def _mute_soon(self) -> None:
-        if self._links or self._is_muting():
+        if self._passive_links or self._is_muting():
             self._timers.start(0, self._mute)
 
     def _wanted_muting(self) -> _Muting:
         """Return the addresses to mute entirely, and those whose requests to mute."""
         entirely = []
         requests = []
-        for name, link in self._links.items():
+        for name, link in self._passive_links.items():
             entirely += [address for address in link.contested if self._is_vip(address)]
             if link.deaf:
                 requests += self._present(name)
@@ -280,7 +295,7 @@ class AnnouncementGate:
         try:
             self._kernel.mute(entirely, requests)
         except AddressError as error:
-            self._muted = _Muting([], [])
+            self._muted = _Muting([], [])  # a refused `mute` also ends all earlier muting
             self._report_refusal(str(error))
             self._timers.start(RETRY, self._mute)
             return

@@ -65,8 +65,15 @@ class _Requests(LineOnlyReceiver):
 class HookedAddresses:
     """Runs an `AnnouncementGate` for the systems with hooks, while this node has no quorum.
 
-    The socket opens as soon as quorum is missing. The kernel connection, and then the gate, follow
-    once `STARTUP` has passed, or earlier if a hook sends a request or VIPs were left muted.
+    It passes through these states, and returns to *idle* from any of them with quorum or `stop`::
+
+        state       has                  entered when
+        idle        nothing
+        listening   `_port`              quorum is missing, and some system has hooks
+        connecting  also `_kernel`       `STARTUP` has passed and a system uses `ip_up`; at once
+                                         if a hook sends a request or VIPs were left muted
+        gating      also `gate`          the kernel has started
+        refused     only `_refused`      the kernel could not start
 
     :param kernel: returns a new connection to the host's network stack.
     :param muted: what the previous run has left muted.
@@ -118,7 +125,7 @@ class HookedAddresses:
         """Close the socket and the connection to the kernel."""
         self._reconciler = None
         self._timers.stop()
-        self._evaluate()
+        self._evaluate()  # closes everything, because there is no reconciler
 
     def _systems(self) -> Mapping[str, System]:
         """Return the systems whose `alive` is `ip_up`."""
@@ -130,7 +137,7 @@ class HookedAddresses:
         }
 
     def _evaluate(self) -> None:
-        """Open, update or close the socket and the gate, to suit the quorum and configuration."""
+        """Close everything with quorum or after `stop`; otherwise advance or update the state."""
         if self._reconciler is None or self._reconciler.readiness.has_quorum:
             self._refused = False
             self._close()
@@ -139,13 +146,17 @@ class HookedAddresses:
             return
         if all(state.system.provider for state in self._reconciler.systems.values()):
             return  # no system has hooks, and the provider has a gate of its own
-        self._listen()
+        self._listen()  # for any hooks, because a script may call `ip_up` too
         if self.gate is not None and self._kernel is not None:
             self._view.set(self._config, self._systems())
             self._kernel.overhear(self._view.current.vips, self.gate.heard)
             self.gate.evaluate()
-        elif not self._timers.pending(self._evaluate) and self._systems():  # `STARTUP` has passed
+        elif not self._is_starting() and self._systems():
             self._open()
+
+    def _is_starting(self) -> bool:
+        """Return whether the `STARTUP` timer, which `start` has set, is still running."""
+        return self._timers.pending(self._evaluate)
 
     def _listen(self) -> None:
         if self._port is None and not self._closing:
@@ -177,7 +188,8 @@ class HookedAddresses:
                 await kernel.start()
                 self._opened(kernel)
         except (FlipError, CancelledError) as error:
-            if kernel is self._kernel:  # otherwise `_close` has ended this attempt
+            # Both are None if `_connect` has failed. They differ if `_close` ended this attempt.
+            if kernel is self._kernel:
                 self._refused = True
                 self._close()
                 self._report(str(error))

@@ -5,10 +5,16 @@ argument for exclusive systems.
 
 - In an ordinary system, the lifetime is the `kernel_lease` setting, or infinite without one.
 - In an exclusive system, each data point has a *deadline*, which follows from the lease voters'
-  grants. Its addresses must expire earlier, by the *sweep*: the time that the kernel needs to
-  remove all addresses of the system.
+  grants. Its addresses must expire by its *end*, which is earlier by the *sweep*: the time that the
+  kernel needs to remove all addresses of the system.
 - With `shared_lease`, a system's addresses expire together with one loopback address, its *anchor*,
   so that one renewal covers them all.
+
+In an exclusive system, these times follow each other::
+
+    renewal --lifetime--> expiry --rounding--> end --sweep--> deadline --margin--> a peer's grant
+
+The kernel's requests call the lifetime `valid`, and the end `by`.
 """
 
 from __future__ import annotations
@@ -43,8 +49,10 @@ class Lifetimes:
     :param rng: picks anchors. They are random so that this process does not renew addresses of an
         earlier run or of a different cluster.
     :ivar anchors: the anchor address of each system with `shared_lease`.
-    :ivar unshared: the systems whose addresses must not use their anchor at present.
+    :ivar unshared: the systems whose addresses must not use their anchor, because the host's
+        settings do not allow it. `flip.addresses.links` maintains this.
     :ivar until: kernel leases last at least until this time, to cover a graceful restart.
+        `flip.addresses.service` sets it.
     """
 
     def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
@@ -52,7 +60,7 @@ class Lifetimes:
         self.anchors: dict[str, str] = {}
         self.unshared: set[str] = set()
         self.until = -math.inf
-        self._expiring: set[str] = set()  # systems whose anchor cannot be renewed
+        self._expiring: set[str] = set()  # unrenewable anchors, as of the last `update_sharing`
         # By system, and then by data point.
         self._deadlines: defaultdict[str, dict[str, float]] = defaultdict(dict)
         self._distinct: dict[str, list[float]] = {}  # cache of sorted distinct deadlines
@@ -68,8 +76,9 @@ class Lifetimes:
         self._intervals = {name: lease / RENEWALS for name, lease in self._leases.items()}
         for name, system in systems.items():
             if system.exclusive:
-                self._intervals[name] = LeaseTerms.of(system).permit / GRANTED
-        self._exclusive_leases = {
+                covered_by_grant = LeaseTerms.of(system).permit  # seconds
+                self._intervals[name] = covered_by_grant / GRANTED
+        self._voter_leases = {  # the `lease` setting, by exclusive system
             name: system.lease for name, system in systems.items() if system.exclusive
         }
         self.anchors = {
@@ -139,7 +148,7 @@ class Lifetimes:
 
     def exclusive(self, system: str) -> bool:
         """Return whether a system's lifetimes are derived from its grants."""
-        return system in self._exclusive_leases
+        return system in self._voter_leases
 
     def valid(self, point: Point, now: float) -> int | None:
         """Return the valid lifetime, in whole seconds, for an address added now; None: infinite.
@@ -147,7 +156,7 @@ class Lifetimes:
         :raises HookFailed: an exclusive data point's grants end too soon.
         """
         system, _ = point
-        if system not in self._exclusive_leases:
+        if system not in self._voter_leases:
             lease = self._leases.get(system)
             return math.floor(max(lease, self.until - now)) if lease else None
         left = self._end(point) - now
@@ -157,13 +166,14 @@ class Lifetimes:
                 if left > 0
                 else "address: no valid lease"
             )
-        # After a change to a shorter lease, grants outlast the lifetimes that its margin covers.
-        return math.floor(min(left, self._exclusive_leases[system]))
+        # Grants from before a change to a shorter lease can last longer than that lease. The margin
+        # only allows for lifetimes up to the present one.
+        return math.floor(min(left, self._voter_leases[system]))
 
     def by(self, point: Point) -> float | None:
         """Return the time by which a data point's addresses must expire, or None if unbounded."""
         system, _ = point
-        return self._end(point) if system in self._exclusive_leases else None
+        return self._end(point) if system in self._voter_leases else None
 
     def bounds(self, point: Point) -> tuple[float | None, str | None]:
         """Return the `by` and `anchor` values for adding a data point's addresses."""
@@ -189,7 +199,13 @@ class Lifetimes:
         return terms
 
     def first(self, system: str, points: Iterator[Point]) -> Point | None:
-        """Return the data point whose deadline bounds a joint renewal; None: renew separately."""
+        """Return the data point whose deadline bounds a joint renewal, which is the earliest.
+
+        Return None if they must be renewed separately: the system's lifetime is not shared at
+        present, or their ends are more than `SPREAD` apart.
+
+        :param points: at least one; consumed only as far as necessary.
+        """
         if self._is_unshared(system):
             return None
         if system in self.anchors or len(self._sorted_deadlines(system)) <= 1:
@@ -200,10 +216,11 @@ class Lifetimes:
         return points_by_end[earliest] if spread <= SPREAD else None
 
     def exact(self, deadline: float, now: float) -> float | None:
-        """Return when to renew so that the lifetime ends just before a deadline.
+        """Return when to renew so that the lifetime expires just before `deadline`, one of `ends`.
 
         Lifetimes are whole seconds, so they can end up to a second early unless they are set at the
         returned time. Return None if `now` is already such a time, or it is too late to renew.
+        For example, with 2.6 s left, the result is 0.55 s from now, when a lifetime of 2 s fits.
         """
         left = deadline - now
         if left < SHORTEST:

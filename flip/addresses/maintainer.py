@@ -6,12 +6,16 @@ error ETIME means that a request was too late for the deadline of an exclusive d
 
 A data point's `term` holds when its lifetime `ends`, and in `asked` the end that a renewal in
 flight has requested; `asked` is -inf otherwise.
+
+The members of a group share one term object, so that one write records the renewal of them all. A
+result for a single data point must therefore never be written to that object:
+`ManagedAddresses.detach` first gives the data point a term of its own.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from errno import ETIME
 from typing import Protocol
 
@@ -20,7 +24,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.managed import LifetimeGroup, LifetimeTerm, ManagedAddresses, ManagedPoint
+from flip.addresses.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, RemoveAddress, Renewal
@@ -29,6 +33,9 @@ from flip.timers import Timers
 
 RETRY = 0.5  # seconds before a failed renewal is retried
 EARLY = 0.05  # seconds by which the kernel may expire an address early
+
+# A data point in a renewal, and the lifetime requested for it in seconds; None: infinite.
+_Request = tuple[ManagedPoint, int | None]
 
 _RENEWAL_ERROR = "addresses: unexpected error while processing renewal results"
 _log = Logger()
@@ -80,7 +87,7 @@ class AddressMaintainer:
         """Renew data points in one batch, which also restores their missing addresses."""
         now = self._clock.seconds()
         self._lifetimes.update_sharing(now)
-        renewed: list[tuple[ManagedPoint, int | None]] = []
+        renewed: list[_Request] = []
         lost: list[Point] = []
         for point in points:
             held = self._managed.by_point.get(point)
@@ -96,9 +103,9 @@ class AddressMaintainer:
                 continue  # too late: the kernel expires it, and the reconciler releases it
         self.expire(lost)
         for held, valid in renewed:
-            self._managed.ungroup(held)
-            asked = -math.inf if valid is None else now + valid
-            held.term = LifetimeTerm(held.term.ends, asked)  # a new one: its group keeps the old
+            self._managed.detach(held)
+            if valid is not None:
+                held.term.asked = now + valid
         additions = [
             held.assignment.additions(valid, *self._lifetimes.bounds(held.point))
             for held, valid in renewed
@@ -114,14 +121,20 @@ class AddressMaintainer:
     def renew_group(self, group: LifetimeGroup, first: Point) -> None:
         """Renew a group of data points that share a lifetime, in one batch.
 
+        The caller has just called `Lifetimes.update_sharing`, and has checked that the group is
+        whole, has not expired and has no renewal in flight. The kernel reports errors by address;
+        after any, the members are retried individually with `renew`.
+
         :param first: the data point with the earliest deadline.
+        :raises HookFailed: its grants end too soon.
         """
         now = self._clock.seconds()
         valid = self._lifetimes.valid(first, now)
         by, anchor = self._lifetimes.bounds(first)
         ends = None if valid is None else now + valid
         term = group.term
-        # The request is built once per group; later renewals only set its lifetime.
+        # The request is built once per group; later renewals only set its lifetime. A change of
+        # members or of the configuration makes a new group, and so does a loss of the anchor.
         renewal = group.renewal = group.renewal or Renewal(
             addition
             for held in group.each
@@ -132,12 +145,8 @@ class AddressMaintainer:
         term.asked = -math.inf if ends is None else ends
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
-            if any(errors):  # the results differ, so each data point needs a term of its own
-                for held in group.each:
-                    is_held = self._managed.by_point.get(held.point) is held
-                    if is_held and held.term is term:
-                        self._managed.ungroup(held)
-                        held.term = LifetimeTerm(term.ends)
+            if any(errors):
+                self._separate(group)
                 self._renewed(errors, [(held, valid) for held in group.each], now)
             else:
                 term.ends = ends
@@ -147,13 +156,23 @@ class AddressMaintainer:
             lambda failure: _log.failure(_RENEWAL_ERROR, failure)
         )
 
+    def _separate(self, group: LifetimeGroup) -> None:
+        """Give each remaining member of a group its own term, because their results differ."""
+        for held in group.each:
+            if self._is_held(held) and held.term is group.term:
+                self._managed.detach(held)
+
+    def _is_held(self, held: ManagedPoint) -> bool:
+        """Return False if a data point was released, or acquired anew, during a renewal."""
+        return self._managed.by_point.get(held.point) is held
+
     def is_intact(self, held: ManagedPoint, now: float) -> bool:
         """Return whether a data point is intact and idle, so that it can join a group renewal."""
         idle = held.term.asked == -math.inf and held.point not in self._failing
         return idle and not held.missing and not self.has_expired(held, now)
 
     def expire(self, points: Iterable[Point]) -> None:
-        """Handle expired data points: ordinary ones are lost, exclusive ones wait for grants."""
+        """Give up expired data points, except exclusive ones, which new grants may restore."""
         lost = [point for point in points if not self._lifetimes.exclusive(point[0])]
         for point in lost:
             self._managed.forget(point)
@@ -167,47 +186,52 @@ class AddressMaintainer:
     def _renewed(
         self,
         errors: Sequence[AddressError | None],
-        renewed: Sequence[tuple[ManagedPoint, int | None]],
+        renewed: Sequence[_Request],
         sent_at: float,
     ) -> None:
         """Record the results of a renewal, and announce the addresses that it has restored.
 
         :param errors: one entry for each address, in the order of `renewed`.
-        :param renewed: each data point, with the valid lifetime that was requested.
+        :param renewed: the data points, which were given terms of their own.
         """
         offset = 0
         restored: list[ManagedPoint] = []
         for held, valid in renewed:
-            addresses = held.assignment.addresses
-            point_errors = errors[offset : offset + len(addresses)]
-            offset += len(addresses)
-            if self._managed.by_point.get(held.point) is not held:
-                # Released in the meantime; the removal was queued behind this batch.
-                continue
+            count = len(held.assignment.addresses)
+            point_errors = errors[offset : offset + count]
+            offset += count
+            if not self._is_held(held):
+                continue  # its removal was queued behind this batch
             held.term.asked = -math.inf
             if any(error and error.errno == ETIME for error in point_errors):
                 self._roll_back(held)
                 continue
-            refused = {
-                address: error
-                for address, error in zip(addresses, point_errors, strict=True)
-                if error
-            }
-            if not refused:  # otherwise the failed address keeps its previous expiry
-                held.term.ends = None if valid is None else sent_at + valid
-            if held.missing - refused.keys():  # a missing address was added
-                restored.append(held)
-            self._managed.set_missing(held, held.missing & refused.keys())
+            missing_before = held.missing
+            ends = None if valid is None else sent_at + valid
+            refused = _refusals(held, point_errors)
             if refused:
-                address, error = next(iter(refused.items()))
-                self._failing[held.point] = f"{address}: {error}"
-                if held.missing:
-                    self._observer.vanished(held.point)
+                self._record_refusal(held, refused)
             else:
-                self._failing.pop(held.point, None)
+                self._record_success(held, ends)
+            if missing_before - refused.keys():  # a missing address was added
+                restored.append(held)
         self._report()
         if restored:
             self._observer.announce(restored)
+
+    def _record_success(self, held: ManagedPoint, ends: float | None) -> None:
+        """Note that all addresses of a data point are present, and last until `ends`."""
+        held.term.ends = ends
+        self._managed.set_missing(held, ())
+        self._failing.pop(held.point, None)
+
+    def _record_refusal(self, held: ManagedPoint, refused: Mapping[Address, AddressError]) -> None:
+        """Note that some addresses were refused; the data point keeps its previous expiry."""
+        self._managed.set_missing(held, held.missing & refused.keys())
+        address, error = next(iter(refused.items()))
+        self._failing[held.point] = f"{address}: {error}"
+        if held.missing:
+            self._observer.vanished(held.point)
 
     def _roll_back(self, held: ManagedPoint) -> None:
         """Remove addresses whose renewal was sent too late and may exceed the deadline.
@@ -219,9 +243,7 @@ class AddressMaintainer:
         self._managed.set_missing(held, held.assignment.addresses)
         roll_back(self._kernel, held.assignment.addresses)
 
-    def _batch_failed(
-        self, renewed: Sequence[tuple[ManagedPoint, int | None]], failure: Failure
-    ) -> None:
+    def _batch_failed(self, renewed: Sequence[_Request], failure: Failure) -> None:
         for held, _ in renewed:
             held.term.asked = -math.inf
             self._failing[held.point] = failure.getErrorMessage()
@@ -243,9 +265,18 @@ class AddressMaintainer:
         self._timers.ensure(RETRY, self._try_again)
 
     def _try_again(self) -> None:
+        """Renew the failing data points; `_report` schedules the next retry after the result."""
         self.renew(list(self._failing))
         if not any(point in self._managed for point in self._failing):
             self._report()  # all were released, so no renewal will clear the alarm
+
+
+def _refusals(
+    held: ManagedPoint, errors: Sequence[AddressError | None]
+) -> dict[Address, AddressError]:
+    """Return the error of each refused address, given one result for each address."""
+    results = zip(held.assignment.addresses, errors, strict=True)
+    return {address: error for address, error in results if error}
 
 
 def roll_back(kernel: Kernel, addresses: Sequence[Address]) -> None:

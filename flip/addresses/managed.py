@@ -7,8 +7,8 @@ A data point is an entry of a system's `data`. A `Point` identifies it as (syste
 An address can have a *valid lifetime*, after which the kernel removes it unless flip renews it. To
 renew thousands of addresses cheaply, data points are gathered into a `LifetimeGroup`, and then
 share one `LifetimeTerm` object. A data point that leaves its group is not removed from it at once:
-the group is only marked as no longer `whole`, and `flip.addresses.renewals` replaces it with its
-`remainder` before the next renewal.
+the group is only marked as no longer `whole`, and `prune_groups` replaces it with its `remainder`
+before the next renewal.
 """
 
 from __future__ import annotations
@@ -88,6 +88,9 @@ class LifetimeGroup:
 class ManagedAddresses:
     """All held data points. Each address belongs to only one: the one acquired last.
 
+    A held data point is either in `ungrouped`, or a member of exactly one group. Only the methods
+    of this class change that. It leaves a group through `forget`, `ungroup` or `detach`.
+
     :ivar groups: the groups of data points that share a lifetime, by system.
     :ivar ungrouped: the data points that are renewed individually, by system.
     :ivar incomplete: the data points that have a missing address.
@@ -150,7 +153,10 @@ class ManagedAddresses:
             self.incomplete.discard(held.point)
 
     def join(self, system: str, each: tuple[ManagedPoint, ...]) -> LifetimeGroup:
-        """Group data points under one lifetime, the earliest of theirs."""
+        """Group ungrouped data points under one lifetime, the earliest of theirs.
+
+        Call `prune_groups` first, or an earlier group would count them as its members again.
+        """
         group = LifetimeGroup(each, _earliest_term(each))
         for held in each:
             self._mark_group_broken(held)
@@ -160,7 +166,10 @@ class ManagedAddresses:
         return group
 
     def merge(self, system: str) -> None:
-        """Merge all groups of a system into one, with the earliest of their lifetimes."""
+        """Merge all groups of a system into one, with the earliest of their lifetimes.
+
+        All must be whole and have no renewal in flight, whose result would go to a discarded term.
+        """
         groups = self.groups[system]
         points = tuple(chain(*(group.each for group in groups)))
         merged = LifetimeGroup(points, _earliest_term(groups))
@@ -180,8 +189,27 @@ class ManagedAddresses:
         points = tuple(held for held in still_held if held.point not in ungrouped)
         return LifetimeGroup(points, group.term) if points else None
 
+    def prune_groups(self, system: str) -> None:
+        """Replace each of a system's groups that is not whole with its remainder, if any."""
+        groups = (group if group.whole else self.remainder(group) for group in self.groups[system])
+        self.groups[system] = [group for group in groups if group is not None]
+
+    def dissolve(self, group: LifetimeGroup) -> None:
+        """Remove a group, so that its remaining members are renewed individually."""
+        remainder = self.remainder(group)
+        if remainder is not None:
+            for held in remainder.each:
+                self.ungroup(held)
+        system, _ = group.each[0].point
+        self.groups[system].remove(group)
+
+    def detach(self, held: ManagedPoint) -> None:
+        """Ungroup a held data point, and give it its own term, with no renewal in flight."""
+        self.ungroup(held)  # first, because the shared term identifies the group
+        held.term = LifetimeTerm(held.term.ends)
+
     def ungroup(self, held: ManagedPoint) -> None:
-        """Take a data point out of its group, to be renewed individually."""
+        """Take a held data point out of its group; it shares the group's term until `detach`."""
         self._mark_group_broken(held)
         system, _ = held.point
         self.ungrouped[system][held.point] = None
@@ -203,8 +231,9 @@ class ManagedAddresses:
 
         :param there: the addresses that the kernel has.
         """
-        # The data point and the kernel's entry for each address, without a Python call for each.
-        states = zip(self._owners.values(), map(there.get, self._owners), strict=True)
+        points = self._owners.values()
+        kernel_entries = map(there.get, self._owners.keys())  # faster than a call in the loop
+        states = zip(points, kernel_entries, strict=True)
         return {point for point, assigned in states if assigned is None or not assigned.serving}
 
     def is_valid(self, address: Address, now: float) -> bool:

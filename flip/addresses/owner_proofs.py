@@ -127,16 +127,27 @@ class OwnerProofs:
     def _heard(self, interface: str, ip: str, data: bytes) -> None:
         """Handle a token from the link: a proof for a pending challenge, or a challenge."""
         self._discard(self._has_expired)
+        nonce = self._proven_nonce(interface, ip, data)
+        if nonce is None:
+            self._heard_challenge(interface, ip, data)
+            return
+        challenge = self._challenges.pop(nonce)
+        if not self._is_overtaken(challenge):
+            self.proven(challenge.point)
+
+    def _proven_nonce(self, interface: str, ip: str, data: bytes) -> int | None:
+        """Return the nonce of the pending challenge that a token proves, or None."""
         for nonce, challenge in self._challenges.items():
             # A data point's tokens travel with its first address; see `_send`.
             if challenge.assignment.addresses[0].ip != ip:
                 continue
             token = self._read(data, interface, challenge.assignment)
             if token and token.kind == TokenKind.PROOF and token.nonce == nonce:
-                del self._challenges[nonce]
-                if not self._is_overtaken(challenge):
-                    self.proven(challenge.point)
-                return
+                return nonce
+        return None
+
+    def _heard_challenge(self, interface: str, ip: str, data: bytes) -> None:
+        """Answer a token if it is the peer's challenge for a data point that this node holds."""
         for address in self._kernel.places(ip):
             held = self._managed.owner(address)
             if held is None or held.point[0] not in self.systems:
@@ -149,13 +160,15 @@ class OwnerProofs:
         """Return whether this node has begun to acquire a data point since it sent a challenge.
 
         Its announcement may then follow the proof, and a release would strand the clients. The next
-        challenge makes the owner announce again.
+        challenge makes the owner announce again. A yielded data point is not being acquired.
         """
         name, datum = challenge.point
         holding = self._reconciler.systems[name].holdings.get(datum)
         if challenge.was_held or challenge.point in self._reconciler.cluster_view.yielded:
             return False
-        return holding is not None and holding.begun and holding.error is None
+        if holding is None:
+            return False
+        return holding.begun and holding.error is None  # `alive` has started, and has not failed
 
     def _answer(self, held: ManagedPoint, token: ProofToken) -> None:
         """Send a proof, if this node serves the data point and is not outranked."""
@@ -164,9 +177,10 @@ class OwnerProofs:
             return
         self._discard(lambda challenge: challenge.point == held.point)
         self._send(held.assignment, ProofToken(TokenKind.PROOF, rank, token.nonce))
-        if token.rank.tenure:  # the challenger holds it too
+        challenger_holds = token.rank.tenure != 0
+        if challenger_holds:
             self._announce([held])  # the peer has drawn the clients, and is about to release (R6)
-        else:
+        else:  # the peer is leaving it to this node
             system, _ = held.point
             self._kept[system] = self._clock.seconds()
 
@@ -174,7 +188,11 @@ class OwnerProofs:
         """Return whether this node has quorum, and holds a data point with all its addresses."""
         name, datum = held.point
         holding = self._reconciler.systems[name].holdings.get(datum)
-        if holding is None or holding.phase is not Phase.HELD or holding.missing or held.missing:
+        if holding is None or holding.phase is not Phase.HELD:
+            return False
+        if holding.missing:  # the last verification found the resource gone
+            return False
+        if held.missing:  # the kernel lacks one of its addresses
             return False
         if held.point in self._reconciler.cluster_view.yielded:
             return False
@@ -182,7 +200,10 @@ class OwnerProofs:
         return is_valid and self._reconciler.readiness.check_quorum()
 
     def _rank(self, point: Point) -> OwnerRank:
-        """Return this node's right to a data point; its tenure is in ms, and 0 if not held."""
+        """Return this node's right to a data point; its tenure is in ms, and 0 if not held.
+
+        The better eligibility wins, then the lower penalty, and then the longer tenure.
+        """
         name, datum = point
         eligibility = self._reconciler.eligibility
         if point in self._managed:  # a node that is not ready cannot acquire, but still serves
@@ -195,7 +216,7 @@ class OwnerProofs:
         holding = self._reconciler.systems[name].holdings.get(datum)
         if holding is None or point not in self._managed:
             tenure = 0
-        elif holding.taken is None:  # adopted from the previous run
+        elif holding.taken is None:  # no time of acquisition: adopted from the previous run
             tenure = LONGEST_TENURE
         else:
             held_ms = int(1000 * (self._clock.seconds() - holding.taken))
@@ -218,6 +239,7 @@ class OwnerProofs:
 
     def _send(self, assignment: Assignment, token: ProofToken) -> None:
         data = sign(token, self._keys()[0], self._view.current.config.id, _ips(assignment))
+        # A proof travels in an announcement of the VIP, and a challenge in a request for it.
         claim = token.kind == TokenKind.PROOF
         self._kernel.send_token(assignment.addresses[0], data, claim=claim).addErrback(self._failed)
 

@@ -94,9 +94,11 @@ class NeighbourCheck:
             and assigned.serving
             and not (assigned.marked or address.ip in self._view.current.vips)
         ]
-        host_addresses.sort(key=lambda address: not address.ip.startswith("fe80:"))
-        # In reverse, so that the first address of each version wins.
-        return {address.version: address.ip for address in reversed(host_addresses)}
+        sources: dict[int, str] = {}
+        link_local = [address for address in host_addresses if address.ip.startswith("fe80:")]
+        for address in (*link_local, *host_addresses):
+            sources.setdefault(address.version, address.ip)
+        return sources
 
     def _request(self, ip: str, sources: dict[int, str]) -> Deferred[str | None]:
         # A neighbour that is just configuring its address takes a request without a source for a
@@ -140,7 +142,8 @@ class PassiveLink:
         self._urgent: dict[Address, None] = {}
         self._routine: dict[Address, None] = {}  # the rest of the current pass over all addresses
         # The results.
-        self._answered: set[Address] = set()  # by another host, since the check began
+        # Answered or announced by another host since the check began; `contest` adds to it.
+        self._answered: set[Address] = set()
         self._checks_without_owner = 0  # in a row, of contested addresses, without any reply
         self._checks_without_neighbour = 0  # in a row, in which no neighbour answered
         self._earliest = clock.seconds()  # start of the next check
@@ -179,6 +182,10 @@ class PassiveLink:
     def hasten(self, addresses: Iterable[Address]) -> None:
         """Check these addresses before the others."""
         self._urgent.update(dict.fromkeys(addresses))
+        self._begin_early_if_urgent()
+
+    def _begin_early_if_urgent(self) -> None:
+        """Advance the next check; during a check, `_schedule` does so afterwards."""
         if self._urgent and self._timers.pending(self._begin):  # no check is running
             self._timers.by(self._earliest, self._begin)
 
@@ -194,7 +201,7 @@ class PassiveLink:
     def _schedule(self) -> None:
         if not self._timers.stopped:
             self._timers.start(self._rng.uniform(*IDLE), self._begin)
-            self.hasten(())  # start earlier if urgent addresses are waiting
+            self._begin_early_if_urgent()
 
     async def _check(self) -> None:
         """Probe the next batch, update the contests, and send what the result allows."""
@@ -214,7 +221,7 @@ class PassiveLink:
                 return
         self._set_checks_without_neighbour(0 if heard else self._checks_without_neighbour + 1)
         silent = self._unanswered(batch)
-        self._count_misses(silent)
+        self._count_misses(silent)  # even without a neighbour's answer, unlike the sending
         self._send(silent if heard else ())
         for address in batch:  # sent or not, because the next refresh soon follows
             self._refreshes.pop(address, None)
@@ -247,9 +254,14 @@ class PassiveLink:
         return [address for address in batch if address in present]
 
     async def _round(self, addresses: Iterable[Address]) -> bool:
-        """Probe addresses once; return whether the lack of an answer can be trusted."""
+        """Probe addresses once; return whether the lack of an answer can be trusted.
+
+        That needs every probe to be sent, a neighbour to answer, and this process not to stall.
+        """
         began = self._clock.seconds()
-        requests = [*map(self._probe, addresses), Deferred.fromCoroutine(self._neighbours.ask())]
+        probes_sent = [self._probe(address) for address in addresses]
+        neighbour_answered = Deferred.fromCoroutine(self._neighbours.ask())
+        requests = [*probes_sent, neighbour_answered]
         results = await gatherResults([request.addErrback(self._failed) for request in requests])
         return all(results) and self._clock.seconds() - began < FRESH
 
@@ -284,29 +296,36 @@ class PassiveLink:
             _log.info("a neighbour answers on {interface} again", interface=self._interface)
 
     def _count_misses(self, silent: Iterable[Address]) -> None:
-        """End the contests whose other owner has been silent for long enough."""
+        """Count a miss for these addresses, and end the contests that have enough of them."""
         missed = [address for address in silent if address in self.contested]
         if missed and not self._answered:
             self._checks_without_owner += 1
         for address in missed:
             self.contested[address] += 1
-        # If no host answers for any address, the first few checks count for all the others.
-        ended = [
-            address
-            for address in missed
-            if max(self.contested[address], self._checks_without_owner) >= SILENT
-        ]
+        ended = [address for address in missed if self._owner_is_gone(address)]
         for address in ended:
             del self.contested[address]
             self._announcements[address] = set(AnnouncementKind)  # neighbours still use that host
         still_contested = (address for address in missed if address in self.contested)
         self._urgent = dict.fromkeys(still_contested) | self._urgent  # check them again first
         if ended:
-            self._changed()
-            if self._checks_without_owner == SILENT:  # one more miss now ends each other contest
-                self.hasten(self.contested)
-            if not self.contested:
-                self.hasten(self._announcements)
+            self._contests_ended()
+
+    def _owner_is_gone(self, address: Address) -> bool:
+        """Return whether the contest for an address that was just missed is over.
+
+        It takes `SILENT` misses of its own. One is enough after `SILENT` checks in which no host
+        answered for any address, so that thousands of contests end in one pass.
+        """
+        return self.contested[address] >= SILENT or self._checks_without_owner >= SILENT
+
+    def _contests_ended(self) -> None:
+        """Report that some contests are over, and hasten the checks that this makes worthwhile."""
+        self._changed()
+        if self._checks_without_owner == SILENT:  # one more miss now ends each other contest
+            self.hasten(self.contested)
+        if not self.contested:
+            self.hasten(self._announcements)
 
     def _send(self, silent: Collection[Address]) -> None:
         """Send the announcements and refreshes that wait for these unanswered addresses."""

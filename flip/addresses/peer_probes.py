@@ -198,6 +198,14 @@ class PeerProbes:
     outcome is added to the VIP's `Evidence`, and a VIP is in `unanswered` while that is `dead`. It
     then is not in `verified`. `_forget` drops the findings and the evidence of a data point.
 
+    A round takes up to `AT_ONCE` VIPs, from `_next_vips` first, and all of `_due_paths`::
+
+        queue         has                                          filled by
+        `_next_vips`  undecided VIPs; the rest of a data point     `_end`; `_take_vips`, from `_due`
+        `_due`        whole data points, in order                  acquisitions; `sweep`
+        `_unswept`    the data points that remain in this pass     `sweep`, at the start of a pass
+        `_due_paths`  stale and undecided paths                    `sweep`; `_end`
+
     :param configured: see `Verifier`.
     :param serves: returns whether this node has quorum, and no other host has an address too.
     :ivar verified: when each address last answered, by data point.
@@ -232,11 +240,9 @@ class PeerProbes:
         self._serves = serves
         self._protocol = protocol
         self._evidence: dict[Point, dict[Address, Evidence]] = {}  # only since a VIP's last reply
-        self._due: OrderedDict[Point, None] = OrderedDict()  # in the order in which to probe them
-        self._next_vips: list[
-            Vip
-        ] = []  # before `_due`: undecided ones, or the rest of a data point
-        self._due_paths: dict[ProbePath, None] = {}  # in the next round, however long the queue
+        self._due: OrderedDict[Point, None] = OrderedDict()
+        self._next_vips: list[Vip] = []
+        self._due_paths: dict[ProbePath, None] = {}
         self._unswept: Iterator[Point] = iter(())  # the rest of the pass
         self._steps = 0  # since the pass began
         self._rotation: Counter[tuple[str, str]] = Counter()  # picks the peer, by system and link
@@ -299,8 +305,20 @@ class PeerProbes:
         return any(vip.address.ip == ip for asked in questions for vip in asked.vips)
 
     def sweep(self) -> None:
-        """Take one step of the sweep: probe the next data points, and some that do not answer."""
+        """Take one step of the sweep: probe the next data points, and some that do not answer.
+
+        `flip.addresses.duplicates` calls this every 5 s while this node holds single-owner VIPs.
+        """
         self._steps += 1
+        self._drop_outdated_findings()
+        self._due_paths.update(dict.fromkeys(self.paths.stale(self._clock.seconds())))
+        if self._due or self._round is not None:
+            return  # the rounds have not caught up yet
+        self._due.update(dict.fromkeys([*self._next_of_pass(), *self._next_unanswered()]))
+        self._ask()
+
+    def _drop_outdated_findings(self) -> None:
+        """Forget the failures of VIPs that have moved, and of links that cannot be probed."""
         for point in list(self.unanswered):
             self._forget_if_moved(point)
         for path, point in list(self.paths.lost.items()):
@@ -308,9 +326,9 @@ class PeerProbes:
             moved = held is not None and held.assignment.interface != path.interface
             if moved or not can_probe(self._kernel.links().get(path.interface)):
                 self.paths.remove(path)
-        self._due_paths.update(dict.fromkeys(self.paths.stale(self._clock.seconds())))
-        if self._due or self._round is not None:
-            return  # the rounds have not caught up yet
+
+    def _next_of_pass(self) -> list[Point]:
+        """Take the next data points of the pass, and begin a new pass if one is due."""
         points = list(islice(self._unswept, AT_ONCE))
         if not points and self._steps >= STEPS:
             self._steps = 0
@@ -318,11 +336,14 @@ class PeerProbes:
             probed = [point for point in self._managed.by_point if point[0] in verifiers]
             self._unswept = iter(probed)
             points = list(islice(self._unswept, AT_ONCE))
-        for point in list(islice(self.unanswered, AT_ONCE)):
-            self.unanswered[point] = self.unanswered.pop(point)  # the others are next
-            points.append(point)
-        self._due.update(dict.fromkeys(points))
-        self._ask()
+        return points
+
+    def _next_unanswered(self) -> list[Point]:
+        """Return the first data points that do not answer, and move them behind the others."""
+        points = list(islice(self.unanswered, AT_ONCE))
+        for point in points:
+            self.unanswered[point] = self.unanswered.pop(point)
+        return points
 
     def _is_probed(self, point: Point) -> bool:
         """Return whether a data point's system has peer probes, and a peer to send them."""
@@ -403,7 +424,7 @@ class PeerProbes:
         return able[self._rotation[system, interface] % len(able)] if able else None
 
     def _take_vips(self) -> Iterator[Vip]:
-        """Yield the addresses to probe, and take them off the queue."""
+        """Yield the addresses to probe, and take each off the queue only when it is consumed."""
         while self._next_vips or self._due:
             if self._next_vips:
                 yield self._next_vips.pop(0)
@@ -468,22 +489,24 @@ class PeerProbes:
         self._timers.start(LIMIT, self._end)
         self._round = Round(self._kernel, questions)
         for nonce, asked in questions.items():
-            name, datum = asked.vips[0].point
-            system = self._view.current.systems[name]
-            if datum in system.points:  # otherwise it is about to be released
-                place = system.data.index(datum)
-                vips = tuple(pack(vip.address.ip) for vip in asked.vips)
-                control = pack(asked.control) if asked.control else b""
-                request = ProbeRequest(  # `send` fills in the incarnation and the digest
-                    incarnation=0,
-                    digest=0,
-                    nonce=nonce,
-                    system=name,
-                    place=place,
-                    vips=vips,
-                    control=control,
-                )
-                self._protocol.send(asked.peer, request)
+            self._send(nonce, asked)
+
+    def _send(self, nonce: int, asked: Question) -> None:
+        """Send a question; one that is left out ends like one whose report was lost."""
+        name, datum = asked.vips[0].point
+        system = self._view.current.systems[name]
+        if datum not in system.points:
+            return  # it is about to be released
+        request = ProbeRequest(  # `send` fills in the incarnation and the digest
+            incarnation=0,
+            digest=0,
+            nonce=nonce,
+            system=name,
+            place=system.data.index(datum),  # identifies the data point to the peer
+            vips=tuple(pack(vip.address.ip) for vip in asked.vips),
+            control=pack(asked.control) if asked.control else b"",
+        )
+        self._protocol.send(asked.peer, request)
 
     def _report(self, peer: str, report: ProbeReport) -> None:
         """Store a report, and end the round if all is well; otherwise its timer paces the next."""
@@ -503,6 +526,12 @@ class PeerProbes:
             return
         self._timers.cancel(self._end)
         ended.stop()
+        self._record_paths(ended)
+        self._record_vips(ended)
+        self._ask()
+
+    def _record_paths(self, ended: Round) -> None:
+        """Record what a round shows about each path, and queue the undecided ones."""
         now = self._clock.seconds()
         remembered = ended.remembered_paths()
         for path, (vip, result) in ended.path_outcomes().items():
@@ -513,6 +542,9 @@ class PeerProbes:
             is_undecided = self.paths.note(path, vip.point, result, now)
             if is_undecided:
                 self._due_paths[path] = None
+
+    def _record_vips(self, ended: Round) -> None:
+        """Record what a round shows about each VIP, queue the undecided ones, and change peers."""
         again = []
         rotated = set()
         for asked, vip, result in ended.outcomes():
@@ -523,12 +555,12 @@ class PeerProbes:
             if evidence.open and asked.path not in self.paths.lost:
                 again.append(vip)
             # Halfway to the alarm, a second peer takes over, in case the fault is the first one's.
-            if result is RoundOutcome.UNKNOWN or evidence == Evidence(misses=MISSES // 2):
+            is_halfway = evidence == Evidence(misses=MISSES // 2)
+            if result is RoundOutcome.UNKNOWN or is_halfway:
                 system, _ = vip.point
                 rotated.add((system, asked.interface))
         self._rotation.update(rotated)
         self._next_vips = [*again, *self._next_vips]
-        self._ask()
 
     def _add_evidence(self, vip: Vip, result: RoundOutcome) -> Evidence:
         """Add a round's outcome to the evidence about a VIP, and return the new evidence."""

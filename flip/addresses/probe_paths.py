@@ -68,7 +68,7 @@ class ProbePaths:
             self.lost[path] = lost
 
     def reached(self, path: ProbePath) -> None:
-        """Record that a path has worked in the opposite direction."""
+        """Record that this node has itself seen a path work, in the opposite direction."""
         self.proven.add(path)
         self.expect(path)
 
@@ -93,7 +93,11 @@ class ProbePaths:
         return [path for path, state in self._states.items() if now - state.replied >= STALE]
 
     def note(self, path: ProbePath, point: Point, found: RoundOutcome, now: float) -> bool:
-        """Record the `path_outcome` of a round; return whether the next should follow at once."""
+        """Record the `path_outcome` of a round; return whether the next should follow at once.
+
+        A watched path is lost after `MISSES` silent rounds, and any reply clears that count. Rounds
+        follow at once while it is undecided, unless too many of them show nothing.
+        """
         if found is RoundOutcome.ANSWERED:
             self.proven.add(path)
             self._supersede(path)
@@ -101,15 +105,20 @@ class ProbePaths:
         if state is None:
             return False
         state.evidence = state.evidence.after(found)
+        has_replied = state.evidence == Evidence()  # only a reply leaves the evidence empty
         if state.evidence.dead:
             self.lost.setdefault(path, point)
-        elif state.evidence == Evidence():  # something has replied
+        elif has_replied:
             state.replied = now
             self.lost.pop(path, None)
         return state.evidence.open
 
     def _supersede(self, path: ProbePath) -> None:
-        """Keep one working path per link, so that the probes do not grow with the cluster."""
+        """Keep one working path per link, so that the probes do not grow with the cluster.
+
+        A path with misses stays while its peer can be asked. That also applies to `path` itself,
+        which otherwise starts afresh.
+        """
         for other in list(filter(path.shares_link, self._states)):
             is_being_judged = self._states[other].evidence.misses and self._can_ask(other.peer)
             if not is_being_judged:

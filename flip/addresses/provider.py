@@ -4,8 +4,19 @@ All calls made within one event-loop iteration reach the kernel as one batch, so
 addresses fail over at once.
 
 Each call becomes a job, which waits for the next `_flush`. That computes the changes of all jobs
-and sends them, and `_applied` handles the results. flip removes only addresses that it has added,
-which it recognizes by its own records, by the kernel's mark (since Linux 5.18), or by their label.
+and sends them, and `_applied` handles the results.
+
+`down` removes an address according to the first of these rules that applies (R4)::
+
+    another data point holds it                                  leave it
+    this run or the previous one has tried to acquire its data
+    point, and has not released it since                         remove it, whoever added it
+    it has flip's mark (since Linux 5.18) or label, or this
+    run has added it                                             remove it
+    otherwise                                                    leave it, and log a warning
+
+The same IP on another interface, or with another prefix length, is a *stale copy*. Both `alive` and
+`down` remove it, but only if `_is_recognized` shows that it is flip's.
 
 A *cohost* is another node on the same host.
 """
@@ -135,7 +146,8 @@ class AddressProvider:
     :param batch: returns a context in which the journal writes of many results become one.
     :param acquired: called with newly acquired data points.
     :param config_of: returns the config of a call, with the detected interface if it names none.
-    :ivar ready: whether the kernel is available. Calls are queued until `open`.
+    :ivar ready: whether the kernel is available. Calls are queued until the first `open`. After
+        that they run if this is true, and otherwise fail with `_refusal`.
     :ivar cohosts: returns the config with which each cohost acquires a data point, by node.
         `flip.addresses.service` sets it.
     """
@@ -296,7 +308,8 @@ class AddressProvider:
         present = self._kernel.addresses()
         here = [address for address in job.assignment.addresses if address in present]
         return not (
-            any(self._is_ours(job, address, present) for address in here) or self._stale_copies(job)
+            any(self._may_remove(job, address, present) for address in here)
+            or self._stale_copies(job)
         )
 
     def _prepare(
@@ -307,38 +320,45 @@ class AddressProvider:
         :raises HookFailed: its interface is not detected, or its lease ends too soon.
         """
         job.assignment = self._assignment(job.call)  # its interface may have been detected since
-        addresses = job.assignment.addresses
         if job.call.event == "alive":
-            valid, by, anchor = terms(job.point)
-            job.ends = None if valid is None else now + valid
-            if job.call.undo is not None:  # a failure is to be rolled back
-                job.before = [address for address in addresses if address in present]
-            job.changes = job.assignment.additions(valid, by, anchor)
-            self._touched_points.add(job.point)
-            for address in addresses:
-                if self._kernel.places(address.ip):  # rare: the IP is already on this host
-                    job.changes = [
-                        *self._wrongly_labelled(job),
-                        *job.changes,
-                        *self._stale_copies(job),
-                    ]
-                    break
-            for address in addresses:
-                if is_link_local(address.ip):
-                    self._link_local[address] = job.point
-            return
+            self._prepare_alive(job, now, terms(job.point), present)
+        else:
+            self._prepare_down(job, present)
+
+    def _prepare_alive(
+        self, job: _Job, now: float, terms: Terms, present: Collection[Address]
+    ) -> None:
+        """Compute the additions, and record that the addresses may exist from now on."""
+        addresses = job.assignment.addresses
+        valid, by, anchor = terms
+        job.ends = None if valid is None else now + valid
+        if job.call.undo is not None:  # a failure is to be rolled back
+            job.before = [address for address in addresses if address in present]
+        job.changes = job.assignment.additions(valid, by, anchor)
+        self._touched_points.add(job.point)
+        for address in addresses:  # not `any`, which is slower for thousands of jobs
+            if self._kernel.places(address.ip):  # rare: the IP is already on this host
+                job.changes = [*self._wrongly_labelled(job), *job.changes, *self._stale_copies(job)]
+                break
+        for address in addresses:
+            if is_link_local(address.ip):
+                self._link_local[address] = job.point
+
+    def _prepare_down(self, job: _Job, present: Collection[Address]) -> None:
+        """Stop holding a data point, and compute the removals."""
+        addresses = job.assignment.addresses
         # If this run never held the data point, its clients have already moved elsewhere.
         resets = job.assignment.resets and job.point in self._managed
         self._managed.forget(job.point)  # otherwise the removed addresses would be restored
         ours = [
             RemoveAddress(address, resets)
             for address in addresses
-            if self._is_ours(job, address, present)
+            if self._may_remove(job, address, present)
         ]
         job.changes = [*ours, *self._stale_copies(job)]
 
-    def _is_ours(self, job: _Job, address: Address, present: Collection[Address]) -> bool:
-        """Return whether flip added an address and no other data point holds it (R4)."""
+    def _may_remove(self, job: _Job, address: Address, present: Collection[Address]) -> bool:
+        """Return whether `down` may remove an address, by the module's rules; warn if foreign."""
         if self._managed.owner(address) is not None:
             return False
         if job.point in self._touched_points:
@@ -364,10 +384,7 @@ class AddressProvider:
         if assigned.marked or address in self._added or has_flips_label:
             return True
         # The state database has no detected interface, so a previous run may have used any.
-        recorded = (
-            job.point in self._touched_points
-            and address._replace(interface=NOWHERE) in parsed.probed
-        )
+        recorded = job.point in self._touched_points and _lacks_only_interface(parsed, address)
         # Where the kernel has marks, their absence shows that the address is not flip's.
         return recorded and address.interface != "lo" and not marks()
 
@@ -469,8 +486,8 @@ class AddressProvider:
         if any(error.errno == ETIME for error in failed.values()):  # too late for its deadline
             self._managed.forget(job.point)
             self._remove(job.assignment.addresses)
-        elif job.call.undo is not None:
-            not_added = failed.keys() | job.before
+        elif job.call.undo is not None:  # the caller wants a failure rolled back
+            not_added = failed.keys() | job.before  # refused, or present before this job
             self._remove(
                 address for address in job.assignment.addresses if address not in not_added
             )
@@ -489,6 +506,14 @@ class AddressProvider:
         with self._journal_batch():
             for job in jobs:
                 job.fail(reason)
+
+
+def _lacks_only_interface(parsed: Assignment, address: Address) -> bool:
+    """Return whether a data point has an address's IP and prefix length, but no known interface.
+
+    The config of such a `down` names the placeholder `NOWHERE`.
+    """
+    return address._replace(interface=NOWHERE) in parsed.probed
 
 
 def _only_result(results: Results) -> HookResult:

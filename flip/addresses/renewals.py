@@ -23,6 +23,7 @@ from flip.membership.repeat import repeating
 from flip.timers import Timers
 
 MIN_GAIN = 0.25  # minimum seconds by which a renewal must extend a lifetime
+_EXACT_MIN_GAIN = EARLY  # the same for `_schedule_exact`; less is within the kernel's imprecision
 
 
 class RenewalScheduler:
@@ -46,6 +47,7 @@ class RenewalScheduler:
         self._managed = managed
         self._lifetimes = lifetimes
         self._maintainer = maintainer
+        # By system. Unlike a plain `LoopingCall`, these may be stopped while they are not running.
         self._loops: dict[str, LoopingCall] = {}
         self._timers = Timers(clock)
         # By exclusive system, the times by which its addresses had to expire at the last renewal.
@@ -56,7 +58,7 @@ class RenewalScheduler:
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; call after `Lifetimes.switch`."""
         for group in [group for groups in self._managed.groups.values() for group in groups]:
-            self._break_up(group)
+            self._managed.dissolve(group)
         loops = self._loops
         self._loops = {}
         for name in systems:
@@ -99,9 +101,10 @@ class RenewalScheduler:
         self._lifetimes.update_sharing(now)
         self._gather(system, now)
         for group in list(managed.groups[system]):
+            # The member whose lifetime suits them all; None if they need different lifetimes.
             first = self._lifetimes.first(system, (held.point for held in group.each))
             if first is None or self._maintainer.has_expired(group, now):
-                self._break_up(group)
+                managed.dissolve(group)
             elif self._gains(group, first, now, min_gain):
                 self._maintainer.renew_group(group, first)
         ungrouped = [managed[point] for point in managed.ungrouped[system]]
@@ -119,11 +122,8 @@ class RenewalScheduler:
         points may arrive per second.
         """
         managed = self._managed
-        remainders = (
-            group if group.whole else managed.remainder(group) for group in managed.groups[system]
-        )
-        groups = [group for group in remainders if group is not None]
-        managed.groups[system] = groups
+        managed.prune_groups(system)
+        groups = managed.groups[system]
         is_intact = self._maintainer.is_intact
         ungrouped = [managed[point] for point in managed.ungrouped[system]]
         intact = tuple(held for held in ungrouped if is_intact(held, now))
@@ -132,15 +132,6 @@ class RenewalScheduler:
         elif len(groups) > 1 and all(is_intact(group.each[0], now) for group in groups):
             managed.merge(system)  # a group shares one term, so its first data point stands for all
 
-    def _break_up(self, group: LifetimeGroup) -> None:
-        """Dissolve a group, so that its data points are renewed individually."""
-        remainder = self._managed.remainder(group)
-        if remainder is not None:
-            for held in remainder.each:
-                self._managed.ungroup(held)
-        system, _ = group.each[0].point
-        self._managed.groups[system].remove(group)
-
     def _gains(
         self, held: ManagedPoint | LifetimeGroup, point: Point, now: float, min_gain: float
     ) -> bool:
@@ -148,6 +139,7 @@ class RenewalScheduler:
 
         Return False while a renewal is in flight. If the kernel took longer than the renewal
         interval, renewals would otherwise pile up and delay the releases queued behind them.
+        Also return False if the grants end too soon, in which case `renew_group` would raise.
         """
         if held.term.asked > -math.inf:
             return False
@@ -164,11 +156,10 @@ class RenewalScheduler:
         Lifetimes are whole seconds and can end up to a second before the deadline, so the renewal
         is timed for when a whole number of seconds is left.
         """
-        deadlines = self._lifetimes.ends(system)
-        unchanged = deadlines & self._previous_ends[system]
-        self._previous_ends[system] = deadlines
-        times = [self._lifetimes.exact(end, now) for end in unchanged]
+        ends = self._lifetimes.ends(system)
+        not_extended = ends & self._previous_ends[system]  # every new grant moves its end
+        self._previous_ends[system] = ends
+        times = [self._lifetimes.exact(end, now) for end in not_extended]
         first = min((time for time in times if time is not None), default=None)
         if first is not None:
-            min_gain = EARLY  # this renewal is worth a much smaller gain than a periodic one
-            self._timers.ensure(first - now, self._renew, system, min_gain)
+            self._timers.ensure(first - now, self._renew, system, _EXACT_MIN_GAIN)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -12,7 +13,7 @@ from flip.addresses.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.durations import backoff
 from flip.guard.interface import Point
-from flip.kernel.addressing.subnet_routes import has_route
+from flip.kernel.addressing.subnet_routes import has_route as needs_subnet_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
 from flip.log import few
 from flip.timers import Timers
@@ -24,6 +25,17 @@ MIN_UPTIME = 1.0  # seconds that an address must stay for UPTIME_SHARE to apply
 UPTIME_SHARE = 0.1  # caps the backoff at this fraction of the time that the address stayed
 EVENT_INTERVAL = 60.0  # minimum seconds between two events about one data point
 RECHECK = 1.0  # seconds; an address that is still being acquired cannot be renewed yet
+
+
+class _Removals(NamedTuple):
+    """The recent removals of one data point's addresses.
+
+    :ivar in_a_row: how many there were, each within `BACKOFF_RESET` of the previous restoration.
+    :ivar restored_at: when the last restoration was due; in the future during the backoff.
+    """
+
+    in_a_row: int = 0
+    restored_at: float = -math.inf
 
 
 class Repair:
@@ -49,7 +61,7 @@ class Repair:
         self._observer = observer
         self._note = note
         self._vanished: list[Address] = []  # since the last `_repair`
-        self._removals: dict[Point, tuple[int, float]] = {}  # consecutive removals, restore time
+        self._removals: dict[Point, _Removals] = {}
         self._noted: dict[Point, float] = {}  # when each data point last had an event
         self._timers = Timers(clock)
 
@@ -81,13 +93,9 @@ class Repair:
         if not link.up:
             return
         here = self._on(name)
-        whole = [held for held in here if not held.missing]
-        # With keep_addr_on_down, an IPv6 address outlives the route to its subnet.
-        due = [
-            held for held in here if held.missing or any(map(has_route, held.assignment.addresses))
-        ]
-        self._maintainer.renew([held.point for held in due])
-        self._observer.announce(whole)
+        complete = [held for held in here if not held.missing]
+        self._maintainer.renew([held.point for held in here if _needs_renewal(held)])
+        self._observer.announce(complete)  # the maintainer announces those that it restores
 
     def _repair_macvlan(self, link: Link) -> bool:
         """Treat the addresses of a macvlan that was set down or given another MAC as removed.
@@ -150,21 +158,23 @@ class Repair:
         A program that removes the address immediately will keep doing so. If it is only removed
         occasionally, the delay is capped so that the address stays available most of the time.
         """
-        removals, restored_at = self._removals.get(point, (0, -math.inf))
-        uptime = now - restored_at
-        removals = removals + 1 if uptime < BACKOFF_RESET else 1
+        earlier = self._removals.get(point, _Removals())
+        uptime = now - earlier.restored_at  # negative during the backoff
+        removals = earlier.in_a_row + 1 if uptime < BACKOFF_RESET else 1
         doublings = removals - 2  # the second removal in a row waits for `FIRST_PAUSE`
         pause = 0.0 if doublings < 0 else backoff(doublings, FIRST_PAUSE, LONGEST_PAUSE)
         if uptime >= MIN_UPTIME:
             pause = min(pause, UPTIME_SHARE * uptime)
-        self._removals[point] = removals, now + pause
+        self._removals[point] = _Removals(in_a_row=removals, restored_at=now + pause)
         return pause
 
     def _report(self, addresses: Sequence[Address]) -> None:
-        # By why flip itself has replaced their macvlan; None if another process removed them.
+        """Record one event for each cause of the removals."""
+        # The key is the damage for which flip replaced a macvlan; None means another process.
         by_damage: dict[str | None, list[Address]] = {}
         for address in addresses:
-            by_damage.setdefault(self._kernel.replacement(address.interface), []).append(address)
+            damage = self._kernel.replacement(address.interface)
+            by_damage.setdefault(damage, []).append(address)
         for damage, removed in by_damage.items():
             text = f"another process removed {few(removed)}; restoring"
             if damage is not None:
@@ -173,6 +183,14 @@ class Repair:
                 "address-removed",
                 f"{text} (reported at most once every {EVENT_INTERVAL:.0f} s per data point)",
             )
+
+
+def _needs_renewal(held: ManagedPoint) -> bool:
+    """Return whether a data point may lack an address or a subnet route after its link was down.
+
+    With keep_addr_on_down, an IPv6 address outlives the route to its subnet.
+    """
+    return bool(held.missing) or any(map(needs_subnet_route, held.assignment.addresses))
 
 
 class OrderRepair:

@@ -63,7 +63,9 @@ def route_needs(
 def is_unmet(kernel: Kernel, need: RouteNeed) -> bool:
     """Return whether an interface with neighbours is up, but no route leads to them."""
     link = kernel.links().get(need.interface)
-    if link is None or not link.up or not link.announces or link.port:
+    if link is None or not link.up:
+        return False
+    if not link.announces or link.port:  # it has no neighbours, or a bridge or bond has its frames
         return False
     if kernel.has_route(need.interface, need.version):
         return False
@@ -98,6 +100,11 @@ class ReplyRoutes:
 
     def obstacle(self, system: System, needs: Iterable[RouteNeed], *, excluded: bool) -> str | None:
         """Return why this node could not reply for a system's VIPs, or None.
+
+        A missing route is an obstacle at once, unless this node has the VIPs and is not excluded.
+        It then must be missing for `GRACE`, or for as long as a link check lets the interface be
+        down (`fall_after`). Each call updates the system's one clock, which runs while any of its
+        needs is unmet.
 
         :param excluded: whether an obstacle excludes the node already.
         """
@@ -140,7 +147,7 @@ class ReplyRoutes:
     def _has_detour(self, need: RouteNeed) -> bool:
         """Return whether any route, such as the default one, leads to a neighbour of the VIPs."""
         vip = ip_address(need.addresses[0].ip)
-        for low_bits in range(1, SEARCHED):
+        for low_bits in range(1, SEARCHED):  # until one is not this host's own; that one decides
             # Flipping low bits gives a nearby address of the same IP version.
             neighbour = str(type(vip)(int(vip) ^ low_bits))
             if not self._kernel.places(neighbour):

@@ -6,6 +6,13 @@ configurations are ever deleted.
 
 An *entry* is a route or a rule. It is *wanted* while one of its *spots*, the interface and IP of a
 VIP, is on this host. Its *forms* are the entries that the kernel lists once it is installed.
+
+For example, an IPv4 route to 0.0.0.0/0 without a metric has to override the host's default route,
+and its forms may then be routes to 0.0.0.0/1 and 128.0.0.0/1. Three functions relate the two:
+
+- `installed_as` returns the forms that a configured entry needs in the kernel's present state.
+- `variants` returns all forms that it could ever have. Only those are ever deleted.
+- `identity` removes from a listed entry what Linux may rewrite, for comparison with the variants.
 """
 
 from __future__ import annotations
@@ -37,6 +44,7 @@ EVENT_INTERVAL = 60.0  # minimum seconds between two repair events
 
 _log = Logger()
 Spot = tuple[str, str]  # an interface name and an IP address on it
+_Hop = tuple[str, str]  # the device and the gateway of a route
 
 
 class Routes:
@@ -68,7 +76,7 @@ class Routes:
         self._former = [declared for config in configs for declared in former(config)]
         # What `_index` needs to turn those into entries, and its results.
         self._tables: dict[str, int] = {}  # the last number that each name had on this host
-        self._macvlans: dict[Spot, str] = {}  # replaces the device, by device and gateway
+        self._macvlans: dict[_Hop, str] = {}  # replaces the device of these routes
         self._spots: dict[Entry, frozenset[Spot]] = {}  # in order of precedence
         self._owned: set[Entry] = set()  # the entries that this node may delete; it only grows
         # What the last pass has found.
@@ -131,7 +139,8 @@ class Routes:
             # A node that has released everything may exit before the removals are reported.
             installed = self._installed()
             wanted = self._forms(self._wanted())
-            self._routing.change(plan_changes(installed, filter(wanted.__contains__, installed)))
+            kept = (entry for entry in installed if entry in wanted)
+            self._routing.change(plan_changes(installed, kept))
             self._routing.close()
         self._timers.stop()
 
@@ -251,6 +260,7 @@ class Routes:
         :param failed: the entries to leave out, with the reason; new failures are added.
         """
         for passes_left in range(PASSES, -1, -1):
+            # Only the forms of a route without a metric depend on the host's own routes.
             self._state = await routing.read([route for route in routes if not route.metric])
             if self._timers.stopped:
                 return False
@@ -261,15 +271,26 @@ class Routes:
             changes = plan_changes(installed, usable)
             if not changes or not passes_left:  # the last read only verifies
                 break
-            for change, result in zip(changes, await routing.change(changes), strict=True):
-                if isinstance(result, AddressError):
-                    failed[forms.get(change.what, change.what)] = result.details
-                    if change.there:  # an addition
-                        self._refused[change.what] = forms[change.what]
-        for change in changes:
-            failed.setdefault(forms.get(change.what, change.what), "the change does not persist")
+            results = await routing.change(changes)
+            self._record_refusals(changes, results, forms, failed)
+        for change in changes:  # those that the last read still calls for
+            failed.setdefault(_subject(change, forms), "the change does not persist")
         self._verified = forms.keys() & installed
         return True
+
+    def _record_refusals(
+        self,
+        changes: Sequence[Reroute],
+        results: Sequence[bool | AddressError],
+        forms: Mapping[Entry, Entry],
+        failed: dict[Entry, str],
+    ) -> None:
+        """Add refused changes to `failed`, and keep the additions for `_retry_refused`."""
+        for change, result in zip(changes, results, strict=True):
+            if isinstance(result, AddressError):
+                failed[_subject(change, forms)] = result.details
+                if change.there:  # an addition
+                    self._refused[change.what] = forms[change.what]
 
     async def _retry_refused(
         self, routing: Routing, wanted: Iterable[Entry], failed: dict[Entry, str]
@@ -281,7 +302,8 @@ class Routes:
         changes = [Reroute(form, there=True) for form, entry in refused.items() if entry in due]
         for change, result in zip(changes, await routing.change(changes), strict=True):
             if isinstance(result, AddressError) and result.errno != EEXIST:
-                entry = self._refused[change.what] = refused[change.what]
+                entry = refused[change.what]
+                self._refused[change.what] = entry
                 failed[entry] = result.details
 
     def _wanted(self) -> list[Entry]:
@@ -312,7 +334,10 @@ class Routes:
                 failed[route] = f"the link of {link.name} is down"
 
     def _detect_removals(self, forms: Mapping[Entry, Entry]) -> None:
-        """Report entries that disappeared although their address and interface did not change."""
+        """Report entries that disappeared although their address and interface did not change.
+
+        This consumes `_changed` and `_verified`, so that each removal is judged once.
+        """
         changed = self._changed
         self._changed = set()
         missing = self._verified.difference(self._state.installed)
@@ -345,6 +370,11 @@ class Routes:
             )
 
 
+def _subject(change: Reroute, forms: Mapping[Entry, Entry]) -> Entry:
+    """Return the configured entry that a change is for, or else the kernel entry itself."""
+    return forms.get(change.what, change.what)
+
+
 def _fail_missing_rule_interfaces(
     wanted: Iterable[Entry], links: Mapping[str, Link], failed: dict[Entry, str]
 ) -> None:
@@ -362,7 +392,7 @@ def _table_names(routes_and_rules: Iterable[RouteOrRule]) -> set[str]:
     return {table for table in tables if isinstance(table, str)}
 
 
-def _hop(declared: RouteOrRule) -> Spot:
+def _hop(declared: RouteOrRule) -> _Hop:
     """Return the device and the gateway of a route, or else "" and the unspecified address."""
     words = declared.words
     unspecified = "::" if ":" in str(words.get("to")) else "0.0.0.0"
@@ -372,7 +402,7 @@ def _hop(declared: RouteOrRule) -> Spot:
 
 
 def _entry(
-    declared: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[Spot, str]
+    declared: RouteOrRule, tables: Mapping[str, int], macvlans: Mapping[_Hop, str]
 ) -> Entry | None:
     """Return the entry for a declared route or rule, or None if its table name is unknown."""
     words = dict(declared.words)

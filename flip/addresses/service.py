@@ -3,9 +3,9 @@
 `AddressService` builds the other parts of this package, starts and stops them, and passes on each
 new configuration. `flip.addresses.on_demand` creates it once the reconciler exists.
 
-It then calls `resume` and `start`. The kernel may become available much later; until then the
-provider is not `ready`. For each new configuration, it calls `switch` before the reconciler applies
-it, and `switched` afterwards.
+That module then calls `resume` and `start`. For each new configuration, it calls `switch` before
+the reconciler applies it, and `switched` afterwards. The kernel may become available long after
+`start`; until then the provider is not `ready`.
 """
 
 from __future__ import annotations
@@ -71,7 +71,8 @@ class AddressService:
     :param protocol: carries the peer probes.
     :param configs: the JSON configs of the data points that the previous run held.
     :param keys: returns the cluster keys; without any, R12 does not apply.
-    :param ask_witness: see `flip.membership.service.Membership.ask_witness`.
+    :param ask_witness: returns whether a witness has answered a ping that was sent since the given
+        time; if not, it pings again.
     :param publish_subnets: sets `subnets` in this node's record.
     :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
@@ -98,7 +99,7 @@ class AddressService:
         systems = host.systems
         managed = host.managed
         eligibility = reconciler.eligibility
-        recovered = reconciler.retry_if_here
+        recovered = reconciler.retry_if_here  # retries the failed hooks of a system
         events = _IsolatedLog(isolated(events.warn), isolated(events.note))
         self.provider = host.provider
         self.guard = host.guard
@@ -193,24 +194,25 @@ class AddressService:
             probes=self._probes,
             alarm=alarm,
         )
+        # So that VIPs are not taken for the host's own addresses; `_switch_interfaces` updates it.
         kernel.expect_vips(view.current.vips)
         self._watch_vips()
 
     def start(self) -> None:
         """Connect to the kernel; provider calls are queued until that succeeds or fails."""
         kernel = self._kernel
-        view = self._reconciler.cluster_view
-        self.provider.cohosts = view.cohosts.configs
-        self._unmanaged.served_by_cohost = view.cohosts.serve
+        cluster_view = self._reconciler.cluster_view
+        self.provider.cohosts = cluster_view.cohosts.configs
+        self._unmanaged.served_by_cohost = cluster_view.cohosts.serve
         self._host.observe(self)
         self._probes.start()
         self._conflicts.on_duplicates(self._duplicates.report)
         self._yielding.start()
         for part in (self._lease_wait, self._conflicts):
             self._roster.subscribe(part.learn)
-            view.add_obstacle(part.obstacle, part.concerns)
+            cluster_view.add_obstacle(part.obstacle, part.concerns)
         self._reconciler.readiness.on_quorum(self.gate.evaluate)
-        kernel.supervise_order(self._order.schedule)
+        kernel.supervise_order(self._order.schedule)  # keeps VIPs behind the host's own addresses
         for observer in (
             self.gate,
             self._repair,
@@ -252,7 +254,7 @@ class AddressService:
         return self._host.lifetimes.anchors
 
     def extend(self, until: float) -> Deferred[None]:
-        """Make the kernel leases of non-exclusive systems last until the given time."""
+        """Make kernel leases last until the given time; exclusive systems stay bound by grants."""
         lifetimes = self._host.lifetimes
         lifetimes.until = until
         points = [point for point in self._managed.by_point if lifetimes.interval(point[0])]
@@ -380,6 +382,7 @@ class AddressService:
         self._links.evaluate()
         self._unmanaged.evaluate()
         self._routes.evaluate()
+        # Their next `alive` removes the address from the old interface, as a stale copy.
         for point in moved:
             self._managed.forget(point)
         if moved:
@@ -403,7 +406,7 @@ class AddressService:
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._host.renewals.start()
         self._reminders.start(self._host.systems)
-        self.provider.open()  # lets the queued calls through
+        self.provider.open()  # last, so that the queued calls find everything else running
 
     def _kernel_refused(self, failure: Failure) -> None:
         if self._timers.stopped:
@@ -426,7 +429,10 @@ class AddressService:
         self._shared_lease.watch(self._host.systems)
 
     def _watch_vips(self) -> None:
-        """Listen for neighbours that announce or ask for the configured VIPs."""
+        """Listen for neighbours that announce or ask for the configured VIPs.
+
+        The kernel takes one listener, so `DuplicateWatch` passes everything on to the gate.
+        """
         view = self._view.current
         self._kernel.overhear(view.vips, self._duplicates.heard)
         _ = view.cluster_vips  # built now, because peers ask for probes right after a failover

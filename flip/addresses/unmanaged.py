@@ -2,6 +2,10 @@
 
 flip adds `192.0.2.10/32`, but the host's network configuration may have added `192.0.2.10/24`. The
 kernel treats these as two addresses, so the host keeps answering for the VIP.
+
+Both checks below first find the configured VIP that a present address answers for, and then apply
+`is_unmanaged`. They differ in how they rule out flip's own addresses: `UnmanagedAddressCheck` runs
+in the daemon, which knows what it holds, while `unmanaged_here` sees only the kernel's table.
 """
 
 from __future__ import annotations
@@ -44,7 +48,9 @@ def is_unmanaged(address: Address, assigned: Assigned, interface: str, label: st
     if address.interface == interface:
         return True
     if address.version == 6:
-        return address.interface != "lo"  # IPv6 only answers on the address's own interface
+        # IPv6 answers only on the address's own interface. Any but the loopback may have
+        # neighbours, possibly on the same network.
+        return address.interface != "lo"
     return answers_for_other_interfaces(interface)
 
 
@@ -88,7 +94,10 @@ def unmanaged_warning(
 
 
 class AddressLocation(NamedTuple):
-    """The address and label with which flip would add a VIP."""
+    """The address with which flip would add a VIP, and the label that identifies it as flip's.
+
+    :ivar label: the configured one, or else the default, even if labels are turned off.
+    """
 
     address: Address
     label: str | None
@@ -177,12 +186,12 @@ def listed_as(
 ) -> ConfiguredVip | None:
     """Return the VIP in `among` to which a present address with the same IP belongs, or None.
 
-    A VIP whose interface is unknown matches on any link.
+    Only for a link-local IP does the link matter. A VIP whose interface is unknown matches on any.
     """
-    for named in among:
-        place = place_of(named)
+    for vip in among:
+        place = place_of(vip)
         if place is None or is_copy(address, place.address.interface, links):
-            return named
+            return vip
     return None
 
 

@@ -28,7 +28,8 @@ _log = Logger()
 def macvlan_to(gateway: str, parent: str, kernel: Kernel) -> str | None:
     """Return the macvlan that a route must use, if only a VIP there can be its source.
 
-    That is so if only a VIP is in the gateway's subnet, or if the parent has no address at all.
+    That is so if only a VIP is in the gateway's subnet, or if the parent has no address of the
+    gateway's IP version, apart from a link-local IPv6 one.
 
     :param gateway: the unspecified address for a route without one.
     """

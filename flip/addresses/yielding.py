@@ -70,7 +70,11 @@ class Yielding:
     A data point is in that set exactly while it is in `_watched`. `_attempts` has the conflicts
     that are challenged but not yielded. Each *round* sends the challenges that are due for both.
 
-    :param ask_witness: see `flip.membership.service.Membership.ask_witness`.
+    A round challenges the first `SAMPLE` yielded data points of each link. A proof moves its data
+    point to the end, so the others take turns while an unanswered one stays in the sample.
+
+    :param ask_witness: returns whether a witness has answered a ping that was sent since the given
+        time; if not, it pings again.
     """
 
     def __init__(
@@ -92,7 +96,7 @@ class Yielding:
         self._view = view
         self._roster = roster
         self._cluster_view = cluster_view
-        self._yielded = cluster_view.yielded
+        self._yielded = cluster_view.yielded  # the same set, which the reconciler reads
         self._proofs = proofs
         self._conflicts = conflicts
         self._wanted = wanted
@@ -177,6 +181,17 @@ class Yielding:
 
     def _challenge_conflicts(self) -> None:
         """Challenge the down peer for the data points that another host answers for, at `RATE`."""
+        self._update_attempts()
+        now = self._clock.seconds()
+        for point in self._due_attempts(now):
+            attempts = self._attempts[point]
+            attempts.count += 1
+            # Once in every round at first; after `MISSES`, the responder is hardly the peer.
+            attempts.due = now if attempts.count < MISSES else now + HELD_INTERVAL
+            self._proofs.challenge(point, self._assignment(point))
+
+    def _update_attempts(self) -> None:
+        """Keep an entry for exactly those conflicts that the down peer may cause."""
         answered = self._conflicts.answered if self._peer_is_down else ()
         self._attempts = {
             point: self._attempts.get(point) or _Attempts()
@@ -185,16 +200,13 @@ class Yielding:
             and self._is_configured(point)
             and self._assignment(point).macvlan is None  # VIPs of a virtual MAC cannot move alone
         }
-        now = self._clock.seconds()
+
+    def _due_attempts(self, now: float) -> list[Point]:
+        """Return the conflicts to challenge in this round, the most overdue first."""
         due = [point for point, attempts in self._attempts.items() if attempts.due <= now]
         due.sort(key=lambda point: self._attempts[point].due)
         per_round = math.ceil(RATE * self._pause)
-        for point in due[:per_round]:
-            attempts = self._attempts[point]
-            attempts.count += 1
-            # Once in every round at first; after `MISSES`, the responder is hardly the peer.
-            attempts.due = now if attempts.count < MISSES else now + HELD_INTERVAL
-            self._proofs.challenge(point, self._assignment(point))
+        return due[:per_round]
 
     def _proven(self, point: Point) -> None:
         """Handle the peer's proof: restart the count of misses, or begin to yield."""
@@ -206,7 +218,7 @@ class Yielding:
             self._wanted.mark(*point)
 
     def _watch(self, point: Point) -> None:
-        """Yield a data point, and put it last in the order of challenges."""
+        """Yield a data point, with no misses, and put it last in the order of challenges."""
         for watched in self._watched.values():
             watched.pop(point, None)
         system, _ = point
@@ -220,14 +232,11 @@ class Yielding:
         sample = dict(islice(watched.items(), SAMPLE))
         silent = [point for point, silence in sample.items() if self._is_silent(system, silence)]
         if not silent:
-            for point, silence in sample.items():
-                if silence.misses == MISSES // 2:
-                    silence.midway = self._clock.seconds()
-                silence.misses += 1
-                self._proofs.challenge(point, self._assignment(point))
+            self._challenge_sample(sample)
             return
-        if all(silence.midway is not None for silence in sample.values()):
-            silent = list(watched)  # the sample stands for all, so that they fail over together
+        whole_sample_is_failing = all(silence.midway is not None for silence in sample.values())
+        if whole_sample_is_failing:  # it then stands for all, so that they fail over together
+            silent = list(watched)
         self._events.warn(
             "address-conflict",
             f"{system}: {self._proofs.peer} no longer proves that it serves"
@@ -236,8 +245,19 @@ class Yielding:
         for point in silent:
             self._end(watched, point)
 
+    def _challenge_sample(self, sample: dict[Point, _Silence]) -> None:
+        """Send challenges; each counts as a miss until a proof resets the count."""
+        for point, silence in sample.items():
+            if silence.misses == MISSES // 2:
+                silence.midway = self._clock.seconds()
+            silence.misses += 1
+            self._proofs.challenge(point, self._assignment(point))
+
     def _is_silent(self, system: str, silence: _Silence) -> bool:
-        """Return whether the peer has missed enough challenges to have lost a data point."""
+        """Return whether the peer has missed enough challenges to have lost a data point.
+
+        From `midway` on, this also pings the witness until it answers.
+        """
         if silence.midway is None:
             return False
         # As for a failure vote, the witness must show that this node's own network still works.
@@ -264,9 +284,16 @@ class Yielding:
             return
         for (system, _), watched in self._watched.items():
             for point in list(watched):
-                is_reachable = bool(self._cluster_view.contenders(system))
-                if is_reachable or not self._cluster_view.claims(*point):
+                if self._peer_is_reachable(system) or not self._peer_may_claim(point):
                     self._end(watched, point)
+
+    def _peer_is_reachable(self, system: str) -> bool:
+        """Return whether the only peer is present, reachable and not leaving."""
+        return bool(self._cluster_view.contenders(system))
+
+    def _peer_may_claim(self, point: Point) -> bool:
+        """Return whether the peer is present and claims a data point, or its claims are unknown."""
+        return bool(self._cluster_view.claims(*point))
 
     def _end(self, watched: dict[Point, _Silence], point: Point) -> None:
         """Stop yielding a data point, so that the reconciler may acquire it."""
