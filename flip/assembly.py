@@ -55,6 +55,10 @@ class NodeEnvironment:
     :ivar write: runs a write of the state database in a thread.
     :ivar in_thread: runs other blocking work in a thread.
     :ivar host: reads the configuration file, and finds programs and interfaces.
+    :ivar runner: runs hooks, except those of exclusive systems.
+    :ivar kernel: connects to the host's network stack.
+    :ivar ciphers: makes the cipher for a cluster key.
+    :ivar crash_source: makes the listener for units that systemd restarts after a failure.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
@@ -105,14 +109,20 @@ class ReconfigurableNode(Node):
         self._env = env
         history = env.history
         self.guard: RemoteGuard | None = None
-        # The configuration and the error of the last switch that failed midway.
+        # The configuration and the error of the last switch that failed midway. That configuration
+        # is refused until a different one fails too, or the process restarts.
         self._failed_switch: tuple[Config, Failure] | None = None
         self._provide_guard(loaded.config)
         # `Node.__init__` needs the guard and `reload`, so it runs last. The parts that receive
         # `self` before then must not use it yet.
         self.acceptor_store = store = None if stored is None else _acceptor_store(env, stored)
         self._reload = reload = Reload(
-            loaded, self, env.in_thread, self._switch, env.host, self._try_parts
+            loaded,
+            running=self,
+            in_thread=env.in_thread,
+            switch=self._switch,
+            host=env.host,
+            prober=self._try_parts,
         )
         former_keys = history.keys if history else lambda: succeed([])
         self.config_commands = ConfigCommands(self, reload, former_keys)
@@ -142,7 +152,7 @@ class ReconfigurableNode(Node):
             consensus_state=None if store is None else (store, reload),
             ticket=ticket,
             is_local=env.host.has_address,
-            surveyor=partial(env.in_thread, env.host.units),
+            surveyor=partial(env.in_thread, env.host.units),  # examines the host's systemd units
             crash_source=env.crash_source,
         )
 
@@ -170,7 +180,7 @@ class ReconfigurableNode(Node):
         return super().stopService().addCallback(lambda _: self._missing_programs.stop())
 
     def activate(self, loaded: ActiveConfig) -> None:
-        """Switch to a configuration whose addresses are already bound."""
+        """Switch to a configuration whose gossip sockets are already bound."""
         self._provide_guard(loaded.config)
         self.switch(
             loaded.config,
@@ -193,7 +203,7 @@ class ReconfigurableNode(Node):
         before = self._reload.loaded
         membership = self.parts.membership
         with self._env.switching(loaded):
-            await membership.move(loaded.config)
+            await membership.move(loaded.config)  # rebinds the gossip sockets, if necessary
             try:
                 self.activate(loaded)
             except Exception:
@@ -206,6 +216,7 @@ class ReconfigurableNode(Node):
         """Build the on-demand parts of a configuration without starting them; return its prober.
 
         Their imports can fail, which must happen in a review, and before a switch changes anything.
+        All other parts are therefore built only to be discarded.
         """
         env = self._env
         config = loaded.config
