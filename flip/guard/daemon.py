@@ -425,6 +425,8 @@ class RemoteGuard:
         self._active = self._standby
         self._standby = None
         self._resend_orders()
+        if self._active is not None and not self._active.awaiting_pong:
+            self._active.ping()  # only a response of the active guard ends the problem and absence
 
     def _resend_orders(self) -> None:
         if self._active is not None:

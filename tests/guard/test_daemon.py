@@ -298,6 +298,17 @@ class SlowGuardTests(RemoteGuardTestCase):
         assert_that(self.guard.condition.ready, equal_to(True))
         assert_that((self.problems[-1], len(self.links)), equal_to((None, 2)))
 
+    def test_promoted_standby_ends_the_absence_without_any_further_order(self) -> None:
+        absences: list[bool] = []
+        self.guard.on_absence(absences.append)
+        self.guard.disarm([A])
+        self.wait(ABSENCE + 1)
+        standby = self.links[1]
+        standby.take_orders()
+        self.link.die()
+        standby.take_orders()
+        assert_that((absences, self.guard.condition[-1]), equal_to(([True, False], None)))
+
     def test_standby_is_killed_if_the_guard_answers_first(self) -> None:
         self.wait(STANDBY_AFTER + 0.1)
         self.link.pong()
