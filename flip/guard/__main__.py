@@ -51,7 +51,7 @@ def main() -> None:
     def prepare() -> None:
         """Undo the guard's privileges in a hook's process, before exec."""
         _restore_limits(niceness, limits)
-        expose()
+        expose()  # to the OOM killer, from which the guard may be protected
 
     clock_id = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     loop = Loop(
@@ -85,7 +85,7 @@ def _raise_priority() -> None:
 def _restore_limits(niceness: int, limits: tuple[int, int]) -> None:
     """Restore the daemon's niceness and descriptor limit in a hook's process, before exec."""
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-    with suppress(OSError):  # fails only for a negative niceness, which the fork has reset anyway
+    with suppress(OSError):  # fails only for a negative niceness; SCHED_RESET_ON_FORK has set 0
         os.setpriority(os.PRIO_PROCESS, 0, niceness)
 
 
@@ -102,18 +102,21 @@ def _log_line(node: str, text: str) -> None:
 
 @cache
 def _log_spool() -> Spool[str]:
-    # Created lazily: the guard logs through the daemon for as long as the daemon runs. A thread
-    # that hangs on a disk would keep a killed guard's lock from its replacement.
+    """Start the thread that writes the log, on first use.
+
+    A thread that hangs on a disk keeps a killed process from exiting, and so from freeing its lock
+    for a replacement. While the daemon runs, the guard logs through it, and starts no thread.
+    """
     from threading import Event
 
     from flip.plurals import quantity
     from flip.process.sinks import SharedStream
     from flip.process.spool import Spool
 
-    stream = SharedStream(_STDERR, Event())
+    stream = SharedStream(_STDERR, leaving=Event())  # never set, so writes are always retried
     spool = Spool(
-        lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
-        lambda count, seconds: (
+        deliver=lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
+        gap=lambda count, seconds: (
             f"[flip-guard] {quantity(count, 'log line was', 'log lines were')} dropped\n"
         ),
     )

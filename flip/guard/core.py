@@ -51,9 +51,16 @@ class GuardCore:
     The surrounding loop reports events with `receive`, `lost` and `ended`. It calls `act`
     afterwards, and again at the time that `due` returns.
 
-    `_points` has the state of every data point that is not idle. A hook starts only from
-    `_pending`, so whatever may make one startable adds its data point there. `_deferred` postpones
-    that, during the pause before a retry or while a hook of an earlier guard still runs.
+    `_points` has the state of every data point that is not idle. Its phases are: unarmed, armed
+    (`at` is set), forcing (`release_cause`), and forced but not yet disarmed (`release_duration`).
+
+    Whatever may make a hook startable adds its data point to `_pending`. From there:
+
+    1. `_start_pending` takes it, once this guard has the lock. If a hook of an earlier guard still
+       runs for it, it waits in `_deferred`, and then becomes pending again.
+    2. `_start_next` chooses a call, and `_proceed` runs its programs, one per resource.
+    3. `_finish` reports the result, and makes the data point pending again. If a forced `down` has
+       failed, it first waits in `_deferred`, which holds back the retry but no requested `down`.
 
     :param clock: returns the node's time in seconds.
     :param lock: acquires the lock that permits running hooks.
@@ -94,10 +101,12 @@ class GuardCore:
     def dispensable(self) -> bool:
         """True if the guard may obey a signal to exit.
 
-        A host that is shutting down signals its remaining processes last, and waits for them.
+        A host that is shutting down signals its remaining processes last, and waits for them. A
+        `down` that keeps failing must not hold that up, so the guard then gives up its retries.
         """
         if self._keeper.holds_device:
-            return False  # at the end of a shutdown, systemd would open it and postpone the reset
+            # At the end of a shutdown, systemd would open the freed device and postpone the reset.
+            return False
         only_retries_left = self._daemon_exited and not self._running
         return not self.armed or (self._host_stopping and only_retries_left)
 
@@ -107,13 +116,14 @@ class GuardCore:
         return self._daemon_exited and not self.armed and not self._keeper.needs_lock
 
     def receive(self, order: Order) -> None:
-        """Handle an order from the daemon."""
+        """Handle an order from the daemon. Hooks are only queued here, and start in `act`."""
         match order:
             case Begin():
                 self._lock.longest = order.longest  # the longest hook timeout
             case Arm():
                 self._arm(order)
             case ArmFenced():
+                # The ends come first: the keeper ignores the deadline of a lease without one.
                 self._keeper.extend(dict(order.ends))
                 self._arm(order.arm)
             case UseDevice():
@@ -174,18 +184,21 @@ class GuardCore:
         for point in [point for point, at in self._deferred.items() if at <= now]:
             del self._deferred[point]
             self._pending[point] = None
-        self._act_under_lock(now)
+        self._start_hooks_and_tend_device(now)
+        self._unlock_if_idle()
 
-    def _act_under_lock(self, now: float) -> None:
-        """Take the lock if there is work, start hooks and tend the device, and unlock if idle."""
+    def _start_hooks_and_tend_device(self, now: float) -> None:
+        """Take the lock if there is work, and do what is possible with or without it."""
         needs_lock = self._needs_lock()
         locked = needs_lock and self._lock.take(now, self._note)
-        self._keeper.act(locked=locked)
+        self._keeper.act(locked=locked)  # first, to learn whether the device was left armed
         if locked:
             self._start_pending(now)
             self._keeper.act(locked=True)  # an `alive` may have armed the device
         elif needs_lock and self._is_superseded(now):
             self._abandon()
+
+    def _unlock_if_idle(self) -> None:
         if not self._needs_lock():
             self._lock.give_up()
             self._keeper.unlocked()
@@ -200,9 +213,11 @@ class GuardCore:
         times += self._deferred.values()
         if self._earliest_deadline is not None:
             times.append(self._earliest_deadline)
-        if self._needs_lock() and (self._pending or not self._lock.held):
-            # With the lock, this is now, so that the next batch of pending hooks starts at once.
-            times.append(self._lock.next_attempt(self._clock()))
+        if self._needs_lock():
+            if not self._lock.held:
+                times.append(self._lock.next_attempt(self._clock()))
+            elif self._pending:
+                times.append(self._clock())  # the next batch of hooks starts at once
         device_due = self._keeper.due(locked=self._lock.held)
         if device_due is not None:
             times.append(device_due)
@@ -215,8 +230,7 @@ class GuardCore:
             self._state((call.system, call.datum)).down = call
         for point, deadline in order.deadlines:
             state = self._state(point)
-            was_forced = state.release_cause is not None or state.release_duration is not None
-            if not was_forced:
+            if not state.was_forced:
                 state.at = deadline
                 self._watch_deadline(deadline)
 
@@ -229,14 +243,10 @@ class GuardCore:
         for point in points:
             state = self._points.get(point)
             if state is not None:
-                state.at = None
-                state.release_cause = None
-                state.release_duration = None
-                state.failures = 0
-                if state.running is not None:
-                    state.running.disarmed = True
-                # The daemon has run any `down` that is still queued here itself. The system may no
-                # longer be exclusive, in which case nothing serializes its hooks with the guard's.
+                state.disarm()
+                # The daemon disarms only what is down, so it has run any `down` that is still
+                # queued here itself. Running it again could undo a later `alive`, because the
+                # system may no longer be exclusive, and its hooks then bypass the guard.
                 for order in state.take_orders("down"):
                     self._report(Ended(order.number, failure=None, duration=0.0))
                 self._forget_idle(point, state)
@@ -255,6 +265,7 @@ class GuardCore:
                 return
             self._kill_alive(state, "the down hook was requested")
         state.orders.append(order)
+        # Any queued `alive`, this order or an earlier one, fails at once without a valid deadline.
         refusal = state.refusal(self._clock())
         if refusal is not None:
             self._refuse_alives(state, refusal)
@@ -280,9 +291,7 @@ class GuardCore:
                 self._force_release(point, state, PASSED)
 
     def _force_release(self, point: Point, state: GuardedPoint, reason: str) -> None:
-        state.at = None
-        state.release_cause = reason
-        state.failures = 0
+        state.begin_forced_release(reason)
         self._report(ForcedRelease(point, ReleaseStage.BEGAN, reason))
         self._refuse_alives(state, reason)
         self._kill_alive(state, reason)
@@ -368,23 +377,24 @@ class GuardCore:
 
     def _proceed(self, running: RunningCall) -> None:
         """Start the next program of a call, or finish the call if none is left."""
-        point = running.call.system, running.call.datum
+        group_call = running.group_call
         while (step := running.proceed(self._clock())) is not None:
-            refusal = self._refusal(point) if step.event == "alive" else None
+            refusal = self._admit_alive(running.call) if step.event == "alive" else None
             if refusal is not None:  # the state changed while earlier members of the group ran
-                failure: str | None = f"{step.hook.name}: {refusal}"
-            elif step.hook.provided:  # fenced VIPs without a service, which the kernel removes
-                running.group_call.ended(None)
-                continue
+                group_call.ended(f"{step.hook.name}: {refusal}")
+            elif step.hook.provided:
+                # Fenced VIPs without a service have no program to run: the kernel removes them.
+                group_call.ended(None)
             else:
-                failure = self._start_program(running, step)
-            if failure is None:
-                return  # the program is running, and `ended` continues the call
-            running.group_call.ended(failure)
-        self._finish(running, running.group_call.failure)
+                start_error = self._start_program(running, step)
+                if start_error is None:
+                    return  # the program is running, and `ended` continues the call
+                group_call.ended(start_error)
+        self._finish(running, group_call.failure)
 
-    def _refusal(self, point: Point) -> str | None:
+    def _admit_alive(self, call: HookCall) -> str | None:
         """Arm the device for a fenced data point; return why `alive` must not start, or None."""
+        point = call.system, call.datum
         state = self._points[point]
         refusal = state.refusal(self._clock()) or self._keeper.admit(point)
         return refusal or state.refusal(self._clock())  # arming takes time
@@ -394,12 +404,9 @@ class GuardCore:
         if not step.hook.argv:
             return no_executable(step)
         point = step.system, step.datum
-        # Record the hook before and after the start: if this guard dies in between, its successor
-        # relies on the time limit alone. An `alive` normally dies with its guard, but not after it
-        # has switched to a different user.
-        # Units have no time limit of flip's, but systemd orders their jobs itself.
-        limit_without_pid = self._clock() + SLACK if step.hook.units else running.limit
-        self._lock.extend(point, limit_without_pid)
+        # A hook can outlive this guard, so the lock's record tells a successor to wait for it.
+        # It is written before the start too, in case this guard dies before it knows the PID.
+        self._lock.extend(point, self._limit_without_pid(running, step))
         try:
             pid = self._hooks.start(running.number, step, running.limit)
         except (OSError, ValueError) as error:
@@ -410,6 +417,12 @@ class GuardCore:
             self._report(Started(order.number, pid))
         return None
 
+    def _limit_without_pid(self, running: RunningCall, step: HookCall) -> float:
+        """Return until when a successor must wait for a program whose PID it does not know."""
+        if step.hook.units:  # systemd orders the jobs of a unit itself
+            return self._clock() + SLACK
+        return running.limit
+
     def _finish(self, running: RunningCall, failure: str | None) -> None:
         """Report the result of a call, and update its data point; `failure` is None on success."""
         call = running.call
@@ -418,18 +431,15 @@ class GuardCore:
         state = self._points[point]
         del self._running[running.number]
         state.running = None
-        timeout_key = point, call.event
-        if running.late:
-            self._timeouts[timeout_key] = self._timeouts.get(timeout_key, 0) + 1
-        elif failure is None:
-            self._timeouts.pop(timeout_key, None)
+        self._count_timeouts(point, running, failure)
         if call.event == "down" and failure is None:
             self._keeper.released(point)
         for order in running.orders:
             self._report(Ended(order.number, failure, now - running.began))
         if call.event == "down":
             if running.disarmed and state.at is not None:
-                # This deadline belongs to the next claim, whose `alive` is queued, so it must stay.
+                # While this `down` ran, the daemon disarmed the data point, claimed it again and
+                # armed it. The deadline belongs to that new claim, so it must stay.
                 self._watch_deadline(state.at)
             elif failure is None:
                 self._released(point, state, now - running.began)
@@ -438,6 +448,14 @@ class GuardCore:
         if point not in self._deferred:
             self._pending[point] = None
         self._forget_idle(point, state)
+
+    def _count_timeouts(self, point: Point, running: RunningCall, failure: str | None) -> None:
+        """Count a timeout, which extends the next call's. Only a success resets the count."""
+        key = point, running.call.event
+        if running.late:
+            self._timeouts[key] = self._timeouts.get(key, 0) + 1
+        elif failure is None:
+            self._timeouts.pop(key, None)
 
     def _released(self, point: Point, state: GuardedPoint, duration: float) -> None:
         """Disarm a data point after a successful `down`, which completes any forced release."""
@@ -458,11 +476,12 @@ class GuardCore:
             self._report(ForcedRelease(point, ReleaseStage.FAILED, reason))
 
     def _needs_lock(self) -> bool:
-        # Once the daemon has exited, the lock is released between retries so that a new guard can
-        # take over.
+        """Return whether this guard must take or keep the lock."""
         if self._running or self._pending or self._keeper.needs_lock:
             return True
-        return not self._daemon_exited and (bool(self._deferred) or self.armed)
+        if self._daemon_exited:
+            return False  # so that a new daemon's guard can take over between two retries
+        return bool(self._deferred) or self.armed  # a release must not have to wait for it
 
     def _abandon(self) -> None:
         """Forget all data points, and leave their release and the device to a newer guard."""

@@ -4,10 +4,14 @@ The guard (lease watchdog) is a child process that runs the hooks of exclusive s
 `down` when a lease's deadline passes. Three things can take that role (E10 and E11 in
 docs/internals/leases.md):
 
-- The *active* guard receives all orders, and is the only guard that runs hooks.
-- A *standby* is started while the active guard is silent. It receives only the deadlines, and
-  replaces the active guard if it responds first.
+- The *active* guard receives all orders.
+- A *standby* is started while the active guard is silent. It receives the deadlines and settings,
+  but no hook orders, and replaces the active guard if it responds first.
 - The *fallback* runs `down` in the daemon itself when no guard can do so in time.
+
+A lock lets only one of the three run hooks at a time. `GuardHandle` follows each order with a ping,
+whose response shows that the order was read. Orders on which nothing waits are sent without one,
+through `GuardHandle.link`. Whatever sends a ping must also call `_schedule_check`.
 """
 
 from __future__ import annotations
@@ -85,16 +89,50 @@ class _OrderedHook:
         return self.call.system, self.call.datum
 
 
+class _Absence:
+    """The time without a responsive guard, and the observers that hear when it is too long.
+
+    :ivar seconds: the length of the present absence, not counting stalls of the daemon.
+    :ivar observers: called with True when that reaches `ABSENCE`, and then with False at its end.
+    """
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
+        self.observers: list[Callable[[bool], None]] = []
+        self._counted_at = 0.0
+
+    def count(self, now: float) -> None:
+        """Add the time since the last check."""
+        before = self.seconds
+        # A longer gap between two checks is a stall of the daemon, or a time with a guard.
+        self.seconds += min(now - self._counted_at, 2 * CHECK_INTERVAL)
+        self._counted_at = now
+        if before < ABSENCE <= self.seconds:
+            call_each(self.observers, True)
+
+    def end(self) -> None:
+        """Note that the active guard has responded."""
+        was_reported = self.seconds >= ABSENCE
+        self.seconds = 0.0
+        if was_reported:
+            call_each(self.observers, False)
+
+
 class RemoteGuard:
     """A `flip.guard.interface.Guard` that runs in a separate process.
 
-    A guard counts as dead only when the kernel closes its connection. Its replacement receives
+    A guard counts as dead only when its connection has closed. Its replacement receives
     every deadline before any other order, and has no time limit for starting. An unresponsive guard
     may only be starved of CPU, so it is left alone until something depends on it. If a deadline
     passes meanwhile, the daemon, which is evidently running, performs the release itself.
 
-    `_armed` and `_ordered` are all that a new guard must be told. A forced release removes its data
-    point from `_armed`, and is remembered until the caller arms or disarms that again.
+    A new guard is told the settings, the deadlines in `_armed`, and the hooks in `_ordered`. A
+    completed forced release moves its data point from `_armed` to one of these:
+
+    - `_released_by_guard`, until the caller arms or disarms it, or that guard dies. The guard
+      ignores new deadlines for it until it is disarmed there.
+    - `_released_here`, until the caller arms or disarms it. The fallback has run `down`, and has
+      disarmed it in the guards. A requested `down` succeeds without running.
 
     :param connect: starts a guard and returns the connection, or raises OSError. Its arguments are
         the callbacks for reports and for the loss of the connection.
@@ -126,18 +164,14 @@ class RemoteGuard:
         self._no_standby_before = 0.0  # the earliest time at which to start another standby
         self._timers = Timers(clock)
         self._armed: dict[Point, Deadline] = {}
-        # Force-released by the active guard, which ignores their deadlines until they are disarmed.
         self._released_by_guard: set[Point] = set()
-        # Released by the fallback, with the duration. A later `down` succeeds without running.
-        self._released_here: dict[Point, float] = {}
+        self._released_here: dict[Point, float] = {}  # with the seconds that `down` took
         self._ordered: dict[int, _OrderedHook] = {}  # by order number
         self._last_order_number = 0
         self._failed_starts = 0  # since a guard last responded
         self._restarts = 0
         self._problem: str | None = None
-        self._absent_seconds = 0.0  # without a responsive guard, not counting daemon stalls
-        self._absence_counted_at = 0.0
-        self._absence_observers: list[Callable[[bool], None]] = []
+        self._absence = _Absence()
         self._release_observers: list[Callable[[ForcedRelease], None]] = []
         self._problem_observers: list[Callable[[str | None], None]] = []
 
@@ -169,9 +203,9 @@ class RemoteGuard:
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """Set deadlines; see `Guard.arm`."""
-        acknowledged = self._released_by_guard.intersection(deadlines)
-        if acknowledged:  # a new claim, whose deadline the guard would otherwise ignore
-            self.disarm(sorted(acknowledged))
+        claimed_again = self._released_by_guard.intersection(deadlines)
+        if claimed_again:  # the guard ignores their deadlines until it has seen a `Disarm`
+            self.disarm(sorted(claimed_again))
         self._armed.update(deadlines)
         for point in deadlines:
             self._released_here.pop(point, None)
@@ -221,7 +255,7 @@ class RemoteGuard:
 
     def on_absence(self, observer: Callable[[bool], None]) -> None:
         """Call `observer` with True after `ABSENCE` without a guard, and False on its return."""
-        self._absence_observers.append(observer)
+        self._absence.observers.append(observer)
 
     @property
     def condition(self) -> GuardHealth:
@@ -239,7 +273,9 @@ class RemoteGuard:
     def stop(self) -> Deferred[None]:
         """Disconnect from the guard; see `Guard.stop`."""
         self._timers.stop()
-        self._stand_in()  # the last release may have left the device to be disarmed
+        # The last release may have left the device armed. Without a guard, the fallback tends it
+        # once, which disarms it, and is then called off.
+        self._keep_device_fed()
         self._fallback.drop_queued()
         active = self._active
         self._active = None
@@ -281,19 +317,22 @@ class RemoteGuard:
                 self._active.ping()
             self._schedule_check()
 
-    def _stand_in(self) -> None:
+    def _keep_device_fed(self) -> None:
         """Take the watchdog device from a guard that does not respond, before it expires."""
         active = self._active
-        fencing = self.fencing
         if active is None or not active.ready or active.dismissed:
             self._fallback.stand_in()
-        elif (
-            fencing is not None
-            and active.ping_age >= fencing.timeout / _FEEDER_SILENCE
-            and fencing.armed
-        ):
+        elif self._starves_device(active):
+            # Its death frees the lock, which its replacement or the fallback needs for the device.
             self._set_problem("does not feed the watchdog device; restarting it")
             active.dismiss()
+
+    def _starves_device(self, guard: GuardHandle) -> bool:
+        """Return whether a guard has been silent for too much of an armed device's timeout."""
+        fencing = self.fencing
+        if fencing is None:
+            return False
+        return guard.ping_age >= fencing.timeout / _FEEDER_SILENCE and fencing.armed
 
     def _start(self) -> None:
         """Start a guard and send it all outstanding orders."""
@@ -302,26 +341,26 @@ class RemoteGuard:
 
     def _spawn(self) -> GuardHandle | None:
         """Start a guard and send it the deadlines; on failure, retry later and return None."""
-        spawned: list[GuardHandle] = []  # the callbacks need the handle, which needs the link
         try:
+            # The callbacks run in later iterations of the event loop, when `handle` is assigned.
             link = self._connect(
-                lambda report: self._received(spawned[0], report), lambda: self._lost(spawned[0])
+                lambda report: self._received(handle, report), lambda: self._lost(handle)
             )
         except OSError as error:
             self._set_problem(f"cannot be started: {error.strerror or error}")
             self._start_later()
             return None
-        handle = GuardHandle(self._clock, link, self._longest)
-        spawned.append(handle)
-        self._send_device_settings(handle)
+        handle: GuardHandle = GuardHandle(self._clock, link, self._longest)
+        self._send_device_settings(handle)  # includes the ends of all fenced leases
         handle.arm(self._armed)
         handle.ping()
         return handle
 
     def _start_later(self) -> None:
+        """Count a failed start, and retry after a pause. `_check` retries a standby itself."""
         self._failed_starts += 1
-        # Not `backoff`: a running daemon of an earlier version may import this module, and its
-        # `flip.durations` lacks that function.
+        # Not `backoff`: a daemon imports this module when it first needs a guard, which may be
+        # after an upgrade. The earlier `flip.durations` that it has loaded lacks that function.
         wait = min(
             LONGEST_PAUSE, FIRST_PAUSE * 2.0 ** min(self._failed_starts - 1, _MOST_DOUBLINGS)
         )
@@ -329,8 +368,13 @@ class RemoteGuard:
             self._timers.start(wait, self._start)
 
     def _schedule_check(self) -> None:
+        """Run `_check` after `CHECK_INTERVAL` and one round of I/O, unless it is on its way."""
         if not self._timers.pending(self._check):
             self._timers.ensure(CHECK_INTERVAL, self._check_after_io)
+
+    def _cancel_check(self) -> None:
+        self._timers.cancel(self._check_after_io)
+        self._timers.cancel(self._check)
 
     def _check_after_io(self) -> None:
         # After a stall, timers run before I/O. Yield once, because a response may be waiting.
@@ -340,31 +384,44 @@ class RemoteGuard:
         """Check for a missing or unresponsive guard, and run the releases that cannot wait.
 
         A guard is *absent* while it is missing, starting, or has left a ping unanswered for
-        `PATIENCE`. The longer that lasts, the more of its work the daemon takes over.
+        `PATIENCE` (0.2 s). The check then repeats, and the daemon takes over step by step:
+
+        absent for   the daemon
+        any time     runs `down` for each deadline that has passed
+        `PATIENCE`   feeds the device; runs ordered `down` hooks if the guard is missing or starting
+        `ABSENCE`    runs ordered `down` hooks in any case, and fails ordered `alive` hooks
+
+        If there is nothing to release, a ping that is `STANDBY_AFTER` old starts a standby.
         """
         active = self._active
         now = self._clock.seconds()
         if active is not None:
             active.update_ping_age(CHECK_INTERVAL)
-            if active.ready and active.ping_age < PATIENCE:
+            is_responsive = active.ready and active.ping_age < PATIENCE
+            if is_responsive:
                 if active.awaiting_pong:
                     self._schedule_check()
                 return
+        self._cover_absence(active, now)
+        self._schedule_check()
+
+    def _cover_absence(self, active: GuardHandle | None, now: float) -> None:
+        """Take the steps that `_check` lists; `active` is the absent guard, if there is one."""
         overdue = {point: armed.down for point, armed in self._armed.items() if armed.at <= now}
-        self._count_absence(now)
-        if self._absent_seconds >= PATIENCE:
-            self._stand_in()
-        if self._absent_seconds >= ABSENCE:
+        self._absence.count(now)
+        if self._absence.seconds >= PATIENCE:
+            self._keep_device_fed()
+        if self._absence.seconds >= ABSENCE:
             self._refuse_alives()
-        starting = active is None or not active.ready
-        if self._absent_seconds >= (PATIENCE if starting else ABSENCE):
+        has_worked = active is not None and active.ready  # so it may only be starved of CPU
+        longest_wait_for_downs = ABSENCE if has_worked else PATIENCE
+        if self._absence.seconds >= longest_wait_for_downs:
             # Queued `down` hooks clean up after an earlier run or unblock peers, so run them too.
             overdue |= self._ordered_downs()
         if overdue:
             self._release_here(active, overdue)
         elif active is not None:
             self._start_standby_if_due(active, now)
-        self._schedule_check()
 
     def _ordered_downs(self) -> dict[Point, HookCall]:
         return {
@@ -391,21 +448,6 @@ class RemoteGuard:
                     self._active.send(Kill(ordered.point))
                 self._fail(number, "the lease watchdog is unavailable")
 
-    def _count_absence(self, now: float) -> None:
-        """Add to the time without a guard, and notify the observers when it reaches `ABSENCE`."""
-        before = self._absent_seconds
-        # A longer gap between two checks is a stall of the daemon, or a time with a guard.
-        self._absent_seconds += min(now - self._absence_counted_at, 2 * CHECK_INTERVAL)
-        self._absence_counted_at = now
-        if before < ABSENCE <= self._absent_seconds:
-            call_each(self._absence_observers, True)
-
-    def _end_absence(self) -> None:
-        absent_seconds = self._absent_seconds
-        self._absent_seconds = 0.0
-        if absent_seconds >= ABSENCE:
-            call_each(self._absence_observers, False)
-
     def _start_standby_if_due(self, active: GuardHandle, now: float) -> None:
         """Start a standby for a guard that seems stopped, not just slow."""
         seems_stopped = active.ready and active.ping_age >= STANDBY_AFTER
@@ -415,7 +457,7 @@ class RemoteGuard:
             self._standby = self._spawn()
 
     def _dismiss_standby(self) -> None:
-        """Kill the standby, which is safe because only the active guard runs hooks."""
+        """Kill the standby, which has received no order to run a hook."""
         if self._standby is not None:
             self._standby.dismiss()
             self._standby = None
@@ -435,26 +477,34 @@ class RemoteGuard:
         self._schedule_check()
 
     def _lost(self, handle: GuardHandle) -> None:
-        """Handle the death of a guard, which the kernel reports by closing its connection."""
+        """Handle a closed connection, and replace the guard if it was the active one."""
         if handle is self._standby:
             self._standby = None
-        if handle is not self._active or self._timers.stopped:
+        was_stopped = self._timers.stopped  # from `stop` until the next `start`
+        if handle is not self._active or was_stopped:
             return
         self._active = None
         self._restarts += 1
         self._released_by_guard.clear()
+        self._abort_hooks_of(handle)
+        if self._standby is not None:
+            self._promote_standby()
+        else:
+            self._restart(handle)
+
+    def _abort_hooks_of(self, dead: GuardHandle) -> None:
+        """Kill a dead guard's `alive` hooks. Orders stay for the next guard, unless cancelled."""
         for number, ordered in list(self._ordered.items()):
             if ordered.pid is not None and ordered.call.event == "alive":
-                handle.link.kill_group(ordered.pid)  # only a `down` may outlive its guard
+                dead.link.kill_group(ordered.pid)  # only a `down` may outlive its guard
             ordered.pid = None
             if ordered.killed:
                 self._fail(number, "cancelled")
-        if self._standby is not None:
-            self._promote_standby()
-            return
-        if not handle.dismissed:
+
+    def _restart(self, dead: GuardHandle) -> None:
+        if not dead.dismissed:
             self._set_problem("exited unexpectedly; restarting it")
-        if handle.ready:  # it has worked, so there is no reason to back off
+        if dead.ready:  # it has worked, so there is no reason to back off
             self._failed_starts = 0
             self._start()
         else:
@@ -472,18 +522,23 @@ class RemoteGuard:
     def _answered(self, handle: GuardHandle) -> None:
         """Handle a guard's response to a ping; of two guards, only the first to respond stays."""
         if handle is self._standby:
-            if self._active is not None and self._active.ping_age >= PATIENCE:
-                self._active.dismiss()  # the standby is promoted when the connection closes
-            else:
-                self._dismiss_standby()
-            return
-        if handle.dismissed:
-            return  # sent before the guard was killed
+            self._standby_answered()
+        elif not handle.dismissed:  # otherwise, it responded before it was killed
+            self._active_answered(handle)
+
+    def _standby_answered(self) -> None:
+        """Kill the active guard if it is still silent, or else the standby."""
+        if self._active is not None and self._active.ping_age >= PATIENCE:
+            self._active.dismiss()  # `_lost` promotes the standby when the connection closes
+        else:
+            self._dismiss_standby()
+
+    def _active_answered(self, active: GuardHandle) -> None:
+        """Call off everything that stood in for the active guard."""
         self._failed_starts = 0
-        self._end_absence()
-        if not handle.awaiting_pong:
-            self._timers.cancel(self._check_after_io)
-            self._timers.cancel(self._check)
+        self._absence.end()
+        if not active.awaiting_pong:
+            self._cancel_check()
         self._fallback.drop_queued()
         self._dismiss_standby()
         if self._problem is not None:
@@ -520,13 +575,15 @@ class RemoteGuard:
         if ordered is None:
             return
         if ended.failure is None:
-            # A data point that an earlier run left fenced has no claim whose end would disarm it.
-            ends = {} if self.fencing is None else self.fencing.keeper.ends
-            if ordered.call.event == "down" and ends.get(ordered.point) == LEFTOVER:
-                self.disarm((ordered.point,))
+            if ordered.call.event == "down" and self._is_fenced_leftover(ordered.point):
+                self.disarm((ordered.point,))  # it has no claim whose end would disarm it
             ordered.done.callback(HookResult(ended.duration))
         else:
             ordered.done.errback(HookFailed(ended.failure))
+
+    def _is_fenced_leftover(self, point: Point) -> bool:
+        """Return whether an earlier run has left the watchdog device armed for a data point."""
+        return self.fencing is not None and self.fencing.keeper.ends.get(point) == LEFTOVER
 
     def _fail(self, number: int, reason: str) -> None:
         ordered = self._ordered.pop(number)
@@ -541,6 +598,11 @@ class RemoteGuard:
             self._forget_leases((step.point,))
             for handle in self._handles():
                 handle.disarm((step.point,))
+        self._resolve_orders(step)
+        self._on_release(step)
+
+    def _resolve_orders(self, step: ForcedRelease) -> None:
+        """Fail each ordered `alive` of a data point; a completed release answers each `down`."""
         for number, ordered in list(self._ordered.items()):
             if ordered.point != step.point:
                 continue
@@ -548,7 +610,6 @@ class RemoteGuard:
                 self._fail(number, PASSED)
             elif step.stage is ReleaseStage.ENDED:
                 self._ended(Ended(number, failure=None, duration=step.duration))
-        self._on_release(step)
 
     def _on_release(self, step: ForcedRelease) -> None:
         if step.stage is ReleaseStage.FAILED:

@@ -5,7 +5,7 @@ driver's *delay* until that reset is one or two timeouts. A data point is *activ
 `alive` until `down` succeeds. The *record* is a file that tells the next process that this node has
 armed the device, and for which data points.
 
-One rule decides everything (E12 in docs/internals/leases.md): a keepalive is sent only if the reset
+The *rule* (E12 in docs/internals/leases.md): a keepalive is sent only if the reset
 that it allows still precedes the end of every lease under which something may be active here. With
 nothing active, the device is disarmed. Opening the device and setting its timeout count as
 keepalives. Linux also sends one when the device is closed without being disarmed, as when its
@@ -13,7 +13,15 @@ holder dies, so each allows twice the driver's delay.
 
 A lease that is *inherited* from an earlier version may be too short for this, and the rule would
 then reset a healthy host. Keepalives then continue until the release is due, and the device is
-closed while one delay still fits.
+closed while one delay still fits. No flag marks such a lease: `_last_keepalive` takes the later of
+both limits.
+
+For example, a lease runs from 0 to 24 s, with its release due at 8 s. A TCO timer gets a timeout of
+3 s, so its delay is 6 s. If the lease is not renewed and `down` hangs:
+
+    11.5 s  the last keepalive: 24 - 0.5 (`RESET_DELAY`) - 2 * 6
+    14 s    the device is closed, 0.5 s before a timeout has passed; Linux sends a keepalive
+    20 s    the device expires, and the host has stopped by 20.5 s
 """
 
 from __future__ import annotations
@@ -21,6 +29,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from enum import Enum, auto
 
 from flip.guard.drivers import PUNCTUAL
 from flip.guard.fence import (
@@ -37,6 +46,14 @@ from flip.guard.fence import (
 
 INSPECTION = 2.0  # seconds between inspections of a device that is not armed
 RETRY = 0.05  # seconds between attempts to open a device that this node has left armed
+
+
+class _State(Enum):
+    """The state of the device, as far as this process knows; see `DeviceKeeper`."""
+
+    DISARMED = auto()
+    OPEN = auto()
+    LEFT_ARMED = auto()
 
 
 class DeviceKeeper:
@@ -74,19 +91,19 @@ class DeviceKeeper:
         self._report = report
         # The settings.
         self._path: str | None = None  # the configured device
-        self._wanted = 0  # the delay to aim at (`wanted_timeout`); 0 until a system is fenced
+        self._wanted_delay = 0  # the delay to aim at (`wanted_timeout`); 0 until a system is fenced
         # The data points.
         self._deadlines: dict[Point, float] = {}  # when the release of each is due
         self._active: set[Point] = set()  # from the start of `alive` until `down` succeeds
         # The record and the device.
-        self._recorded: Arming | None = None  # not None while this node has the device armed
+        self._recorded: Arming | None = None  # the record as last read or written, if any
         self._open = False
         self._record_was_read = False  # at least once
         self._record_is_current = False  # it was read since this process took the lock
         self._timeout = 0  # in seconds, as the driver reports it
         self._driver = PUNCTUAL  # of the device that was last inspected
-        # The path and the wanted timeout for which `_timeout` was last set.
-        self._asked: tuple[str, int] | None = None
+        # The path and the wanted delay for which `_timeout` was last set.
+        self._timeout_set_for: tuple[str, int] | None = None
         self._fed_at = -math.inf
         self._next_attempt = -math.inf  # the earliest time to inspect, open or retry the device
         # For `report`.
@@ -99,27 +116,41 @@ class DeviceKeeper:
         return self._optional_device
 
     @property
+    def _state(self) -> _State:
+        if self._open:
+            return _State.OPEN
+        return _State.DISARMED if self._recorded is None else _State.LEFT_ARMED
+
+    @property
     def holds_device(self) -> bool:
         """True while this process has the device open."""
         return self._open
 
     @property
     def needs_lock(self) -> bool:
-        """True if there is work that requires the takeover lock."""
-        if not self._wanted or self._open:
+        """True if the record must be read, or the device opened, which requires the lock."""
+        if not self._wanted_delay or self._open:
             return False
         if not self._record_was_read:
             return True  # an earlier process may have left the device armed
-        if self._recorded is not None:  # it is left armed, and is opened as soon as that is safe
+        if self._state is _State.LEFT_ARMED:  # it is opened as soon as that is safe
             return self._may_feed(self._timeout, self._active)
-        untried = self._path is not None and self._asked != (self._path, self._wanted)
-        return untried and self._clock() >= self._next_attempt
+        if self._path is None or self._has_timeout_for(self._path):
+            return False
+        return self._clock() >= self._next_attempt  # new settings are to be tried
+
+    def _has_timeout_for(self, path: str) -> bool:
+        """Return whether the timeout was last set on this device, for the present wanted delay."""
+        return self._timeout_set_for == (path, self._wanted_delay)
 
     def use(self, path: str | None, timeout: int) -> None:
-        """Set the device for the next arming, or None, and the `wanted_timeout` in seconds."""
-        if (path, timeout) != (self._path, self._wanted):
+        """Set the device for the next arming, or None.
+
+        :param timeout: the delay to aim at, in seconds. The driver's timeout is derived from it.
+        """
+        if (path, timeout) != (self._path, self._wanted_delay):
             self._path = path
-            self._wanted = timeout
+            self._wanted_delay = timeout
             self._next_attempt = -math.inf
 
     def retire(self) -> None:
@@ -138,7 +169,7 @@ class DeviceKeeper:
                 self._deadlines[point] = max(deadline, self._deadlines.get(point, deadline))
 
     def forget(self, points: Iterable[Point]) -> None:
-        """Drop the leases of data points that are not active."""
+        """Drop the leases of data points, which the caller knows to be no longer active."""
         for point in points:
             self.ends.pop(point, None)
             self._deadlines.pop(point, None)
@@ -161,14 +192,11 @@ class DeviceKeeper:
         try:
             if not self._open:
                 self._open_device(points)
-            if (
-                self._recorded is None
-                or not self._open  # the rule did not allow opening it
-                or not self._may_feed(self._timeout, points)
-            ):
+            arming = self._recorded if self._open else None  # None if the rule forbade opening
+            if arming is None or not self._may_feed(self._timeout, points):
                 return "the watchdog device would not reset this host before a lease ends"
             self._feed()
-            self._record(Arming(self._recorded.path, points))
+            self._record(Arming(arming.path, points))
         except UnusableDevice as error:
             self._failed(error)
             return f"the watchdog device is not armed: {error}"
@@ -177,7 +205,7 @@ class DeviceKeeper:
 
     def act(self, *, locked: bool) -> None:
         """Do what is due, given whether this process holds the takeover lock."""
-        if not self._wanted:
+        if not self._wanted_delay:
             return
         if locked and not self._record_is_current and not self._open:
             self._read_record()
@@ -193,11 +221,11 @@ class DeviceKeeper:
         self._report_changes()
 
     def _report_changes(self) -> None:
-        wanted = 0
-        if self._asked is not None:
-            _, wanted = self._asked
+        wanted_delay = 0
+        if self._timeout_set_for is not None:
+            _, wanted_delay = self._timeout_set_for
         is_armed = self._recorded is not None
-        state = DeviceState(is_armed, self._timeout, wanted, self._problem)
+        state = DeviceState(is_armed, self._timeout, wanted_delay, self._problem)
         if self._record_was_read and state != self._reported:  # until then, `is_armed` is a guess
             self._reported = state
             self._report(state)
@@ -210,7 +238,7 @@ class DeviceKeeper:
             return self._closing_time()
         if self.needs_lock:
             return self._next_attempt if locked else None
-        is_inspecting = self._path is not None and self._recorded is None
+        is_inspecting = self._path is not None and self._state is _State.DISARMED
         return self._next_attempt if is_inspecting else None
 
     def unlocked(self) -> None:
@@ -218,7 +246,10 @@ class DeviceKeeper:
         self._record_is_current = False
 
     def hand_over(self) -> None:
-        """Leave the device, as it is, to the next holder of the lock."""
+        """Leave the device, as it is, to the next holder of the lock.
+
+        This process then counts it as disarmed, until it takes the lock and reads the record again.
+        """
         if self._open:
             self._close()
         self._active.clear()
@@ -241,8 +272,9 @@ class DeviceKeeper:
         latest_expiry = self.ends[point] - RESET_DELAY  # of the device
         # One delay for this keepalive, and one for the keepalive that closing the device sends.
         by_rule = latest_expiry - 2 * self._driver.countdowns * timeout
-        # The exception for an inherited lease, which is later only under such a lease: feed until
-        # the release is due, while one delay still fits. Two timeouts cover that of any driver.
+        # For an inherited lease: feed until the release is due, while one delay still fits. No
+        # driver's delay exceeds two timeouts. Under a lease that is long enough for its driver,
+        # `by_rule` is not before the release, so this changes nothing.
         by_exception = min(self._deadlines.get(point, -math.inf), latest_expiry - 2 * timeout)
         return max(by_rule, by_exception)
 
@@ -250,17 +282,20 @@ class DeviceKeeper:
         """Return when to close a device that may no longer be fed, or None to keep it open.
 
         Closing sends a last keepalive, which gives the release one more delay. It happens shortly
-        before the device would expire, unless the reset would then follow the end of a lease.
+        before the device would expire, unless the reset would then follow the end of a lease. A
+        device that stays open gets no further keepalive, and resets the host.
         """
         end = min(self.ends[point] for point in self._active)
         latest_close = end - RESET_DELAY - self._driver.countdowns * self._timeout
         if self.keep_open or self._clock() > latest_close:
             return None
-        return min(self._fed_at + self._timeout, latest_close) - self._timeout / KEEPALIVES
+        first_expiry = self._fed_at + self._timeout
+        margin = self._timeout / KEEPALIVES  # in case this process wakes up late
+        return min(first_expiry, latest_close) - margin
 
     @property
     def _timeout_to_request(self) -> int:
-        return self._driver.timeout_for(self._wanted)
+        return self._driver.timeout_for(self._wanted_delay)
 
     def _read_record(self) -> None:
         """Read whether an earlier process has armed the device, and adopt its active points."""
@@ -268,15 +303,16 @@ class DeviceKeeper:
         self._record_was_read = True
         self._record_is_current = True
         if self._recorded is not None:
+            # The daemon sends an end for each recorded data point that it has not yet released.
             self._active |= self._recorded.points & self.ends.keys()
             self._next_attempt = -math.inf
 
     def _open_or_inspect(self, *, locked: bool) -> None:
         """Take over a device that this node has armed, try out a new one, or inspect it."""
-        if self.needs_lock:
+        if self.needs_lock:  # with the lock, `act` has read the record, so opening is what is left
             if locked:
                 self._open_device(self._active)
-        elif self._recorded is None and self._path is not None:
+        elif self._state is _State.DISARMED and self._path is not None:
             self._next_attempt = self._clock() + INSPECTION
             self._inspect(self._path)
 
@@ -288,19 +324,23 @@ class DeviceKeeper:
         return inspection
 
     def _open_device(self, points: Iterable[Point]) -> None:
-        """Open the device, unless the rule forbids a keepalive for these data points."""
+        """Open and feed the device; it stays closed if the rule forbids that for `points`."""
         path = self._path if self._recorded is None else self._recorded.path
         if path is None:
             raise UnusableDevice("no system is fenced any more")
         inspection = self._inspect(path)
         if inspection.active:  # it is counting down, and keeps the timeout that it has
             self._timeout = inspection.timeout
-            timeout = inspection.timeout
+            expected_timeout = inspection.timeout
         else:
-            timeout = self._timeout_to_request
-        if not self._may_feed(timeout, points):
+            expected_timeout = self._timeout_to_request
+        if not self._may_feed(expected_timeout, points):
             self._next_attempt = self._clock() + RETRY
             return
+        self._arm(path, inspection)
+
+    def _arm(self, path: str, inspection: Inspection) -> None:
+        """Write the record, open the device, set its timeout if it was disarmed, and feed it."""
         if self._recorded is None:  # first, so that a successor never finds it armed without one
             self._record(Arming(path, frozenset(self._active)))
         try:
@@ -328,8 +368,10 @@ class DeviceKeeper:
             if closing is not None and now >= closing:
                 self._close()
             return
-        # A longer timeout waits for the next arming, because the driver may round it up.
-        if self._timeout_to_request <= self._timeout and self._asked != (path, self._wanted):
+        # New settings apply at once only if they do not raise the timeout. A longer one waits for
+        # the next arming, because the driver may round it up beyond what the leases allow.
+        is_not_longer = self._timeout_to_request <= self._timeout
+        if is_not_longer and not self._has_timeout_for(path):
             self._set_timeout(path)
             self._feed()
         elif now >= self._fed_at + self._timeout / KEEPALIVES:
@@ -338,7 +380,7 @@ class DeviceKeeper:
             self._record(Arming(path, frozenset(self._active)))
 
     def _set_timeout(self, path: str) -> None:
-        self._asked = path, self._wanted
+        self._timeout_set_for = path, self._wanted_delay
         self._timeout = self._device.set_timeout(self._timeout_to_request)
 
     def _feed(self) -> None:
@@ -369,8 +411,13 @@ class DeviceKeeper:
 
     def _failed(self, error: UnusableDevice) -> None:
         """Schedule the next attempt after an error, and keep the error for the next report."""
-        self._next_attempt = self._clock() + (INSPECTION if self._recorded is None else RETRY)
-        if self._open or self._recorded is None:  # else a predecessor may be about to close it
+        state = self._state
+        if state is _State.LEFT_ARMED:  # no problem yet: a predecessor may be about to close it
+            self._next_attempt = self._clock() + RETRY
+        elif state is _State.OPEN:
+            self._next_attempt = self._clock() + RETRY
             self._problem = str(error)
-        if self._recorded is None:
-            self._asked = None  # try the device again
+        else:
+            self._next_attempt = self._clock() + INSPECTION
+            self._problem = str(error)
+            self._timeout_set_for = None  # try the device again

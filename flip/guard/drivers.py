@@ -20,8 +20,14 @@ class Driver(NamedTuple):
     shortest: int
 
     def timeout_for(self, delay: int) -> int:
-        """Return the timeout to request so that the reset follows after about `delay` seconds."""
-        return min(delay, max(self.shortest, delay // self.countdowns))
+        """Return the timeout to request so that the reset follows after about `delay` seconds.
+
+        For `TCO`, delays of 10, 4 and 2 s give timeouts of 5, 3 and 2 s, and so resets after 10, 6
+        and at least 4 s. The caller must check that the result suits the lease.
+        """
+        timeout = max(self.shortest, delay // self.countdowns)
+        # Never more than the delay itself, even if that is below `shortest`.
+        return min(delay, timeout)
 
 
 PUNCTUAL = Driver(countdowns=1, shortest=1)

@@ -69,7 +69,10 @@ class FallbackGuard:
         self._lock.longest = longest
 
     def force_release(self, downs: Mapping[Point, HookCall]) -> None:
-        """Release data points, except those whose `down` is running or in backoff."""
+        """Release data points, except those whose `down` is running or in backoff.
+
+        A failed `down` is not retried here: the caller repeats this call until the release ends.
+        """
         now = self._clock.seconds()
         for point, down in downs.items():
             retry_at = self._failures.get(point, _Failures()).retry_at
@@ -79,7 +82,10 @@ class FallbackGuard:
             self._start_waiting()
 
     def drop_queued(self) -> None:
-        """Drop the queued releases, because a guard is available again."""
+        """Leave the work to a guard again: drop queued releases and backoffs, and end `stand_in`.
+
+        Hooks that are running continue.
+        """
         self._waiting.clear()
         self._failures.clear()
         self._standing_in = False
@@ -92,7 +98,7 @@ class FallbackGuard:
             self._tend()
 
     def _tend(self) -> None:
-        """Tend the watchdog device while it is armed, and give up the lock when idle."""
+        """Feed or disarm an armed watchdog device, and repeat that until the lock is given up."""
         if self._fencing is None or not self._fencing.armed:
             self._standing_in = False
         else:
@@ -117,24 +123,26 @@ class FallbackGuard:
             self._unlock_if_idle()
 
     def _unlock_if_idle(self) -> None:
+        """Give up the lock unless a release waits or runs, or `stand_in` is in effect."""
         if self._waiting:
             return
         self._timers.cancel(self._start_waiting)
         if not (self._running or self._standing_in):
-            self._timers.clear()
+            self._timers.clear()  # this ends the repetition of `_tend`
             if self._fencing is not None:
-                self._fencing.keeper.hand_over()
+                self._fencing.keeper.hand_over()  # closes the device, without disarming it
             self._lock.give_up()
 
     def _start(self, point: Point, down: HookCall) -> None:
         now = self._clock.seconds()
         failures = self._failures.get(point, _Failures()).attempts
-        timeout = extended(down.timeout, failures)
+        timeout = extended(down.timeout, failures)  # doubled after each failure
         self._running.add(point)
         if self._fencing is not None and self._fencing.armed:
             self._timers.ensure(0, self._tend)
         self._lock.extend(point, now + timeout + SLACK)  # the next holder waits for this hook
-        # The runner sends SIGTERM at the timeout, whereas a guard sends SIGKILL by then.
+        # SIGKILL must be sent by `timeout`, but the runner sends SIGTERM first, and then waits for
+        # a grace period.
         call = down._replace(timeout=timeout - grace(timeout))
         done = self._runner.run(call)
         self._report(ForcedRelease(point, ReleaseStage.BEGAN, UNRESPONSIVE))
@@ -153,4 +161,4 @@ class FallbackGuard:
         self._running.discard(point)
         self._lock.ended(point)
         self._report(step)  # before unlocking, because a guard may have the same order queued
-        self._tend()
+        self._tend()  # disarms the device after the last release, and unlocks

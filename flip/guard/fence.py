@@ -4,6 +4,15 @@ A *fenced* system relies on the device to reset the host if a release is late. O
 (*armed*), the device resets the host unless it gets a keepalive within its timeout. The last part
 of a lease must hold two such delays, because closing the device also sends a keepalive. Leases are
 in seconds here, except where stated.
+
+The *timeout* is the value that is set in the driver. The *delay* from the last keepalive to the
+reset is one timeout or, with some drivers, two. Despite their names, `wanted_timeout` and
+`longest_timeout` return delays.
+
+Earlier versions took the timeout for the delay. A lease is *inherited* if such a version ran with
+it on this node and device. A lease that is too short for the delay has a *shortfall*. That is an
+*objection*, which keeps the node from owning the system, unless the lease is inherited and long
+enough for the timeout; it then only causes a warning.
 """
 
 from __future__ import annotations
@@ -41,13 +50,14 @@ def longest_timeout(lease: float) -> float:
 def required_lease(delay: int) -> int:
     """Return the shortest `lease`, in milliseconds, for a reset that takes `delay` seconds.
 
-    This is the inverse of `longest_timeout`, rounded up to whole seconds.
+    This is the inverse of `longest_timeout`, rounded up to a multiple of 1000: a delay of 6 s needs
+    18.75 s, which gives 19000.
     """
     return math.ceil((2 * delay + RESET_DELAY) / (1 - SERVING)) * 1000
 
 
 def too_coarse(path: str, timeout: int, lease: float) -> str | None:
-    """Return why a lease is too short for a reset after `timeout` seconds, or None if it is not."""
+    """Return why a lease is too short for a delay of `timeout` seconds, or None if it is not."""
     if timeout <= longest_timeout(lease):
         return None
     return (
@@ -82,7 +92,9 @@ class Inspection(NamedTuple):
     @property
     def delay(self) -> int:
         """The most seconds from a keepalive to the reset, with the shortest timeout."""
-        return self.driver.countdowns * max(self.shortest, self.driver.shortest)
+        # The kernel may report a minimum, and flip knows one for each driver.
+        shortest_timeout = max(self.shortest, self.driver.shortest)
+        return self.driver.countdowns * shortest_timeout
 
     def shortfall(self, path: str, lease: float) -> str | None:
         """Return why the reset may come after the end of a lease, or None if it cannot."""
@@ -160,7 +172,8 @@ def evident_problems(
 ) -> dict[str, str]:
     """Return why a device cannot protect each system, as far as is known without opening it.
 
-    This omits a lease that only a node with an inherited fence may use; see `short_leases`.
+    It is not known here which leases are inherited, so each is given the benefit of the doubt.
+    `short_leases` returns those that would otherwise be refused.
 
     :param leases: by system.
     :param ours: returns whether this node has armed the device.

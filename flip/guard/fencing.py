@@ -45,10 +45,11 @@ class Fencing:
 
     :ivar keeper: has all leases, and feeds the device while no guard does.
     :ivar path: the device; None while no system of this node is fenced.
-    :ivar wanted: the `wanted_timeout`, in seconds; 0 if nothing has ever been fenced.
-    :ivar state: as last reported by a guard.
+    :ivar wanted: the delay from a keepalive to the reset to aim at, in seconds; 0 if nothing has
+        ever been fenced. For a device that was left armed, it starts as that device's timeout.
+    :ivar state: as last reported by a guard or, for a new path, as far as `switch` can tell.
     :ivar is_inherited: returns whether an earlier version ran with a `watchdog_device` and a lease;
-        see `Inspection.objection`. The owner replaces the default with the journal's answer.
+        such a lease may be shorter. `flip.reconciler.fence_supervisor` sets this function.
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:
@@ -65,7 +66,7 @@ class Fencing:
         self._observers: list[Callable[[], None]] = []
         arming = self._device.recorded()
         if arming is not None:
-            self._want(self._present_timeout(arming.path))
+            self._want_delay(self._present_timeout(arming.path))
             self.keeper.extend(dict.fromkeys(arming.points, LEFTOVER))
             _log.warn(
                 "the previous run left {path} armed: this host is reset unless its fenced data"
@@ -80,7 +81,7 @@ class Fencing:
 
     @property
     def timeout(self) -> int:
-        """A lower bound on the device's timeout, in seconds."""
+        """The device's timeout in seconds, but at most `wanted`, which is also used until known."""
         return min(self.state.timeout or self.wanted, self.wanted)
 
     @property
@@ -95,7 +96,7 @@ class Fencing:
         self._configured = configured
         self.path = self._locate(configured) if leases else None
         if leases:
-            self._want(wanted_timeout(min(leases.values())))
+            self._want_delay(wanted_timeout(min(leases.values())))
         if self.path is not None and self.path != former_path and not self.armed:
             self.state = DeviceState(problem=self._evident_problem(self.path))
         self._inspect_drivers()
@@ -140,8 +141,10 @@ class Fencing:
         path = self._locate(configured)
         if path != self.path:
             return None
-        if self.state.problem or path not in self._inspections:
+        if self.state.problem:
             return self.state.problem
+        if path not in self._inspections:
+            return None  # nothing is known about its driver
         inherited = self.is_inherited(configured, lease)
         return self._inspections[path].objection(path, lease, inherited=inherited)
 
@@ -159,17 +162,20 @@ class Fencing:
                 self._inspections[path] = self._with_real_minimum(self._device.inspect(path))
 
     def _with_real_minimum(self, inspection: Inspection) -> Inspection:
-        """Add a minimum that the driver does not publish, if it has rounded a request up."""
+        """Add a minimum that the driver does not publish, if it has rounded a request up.
+
+        If a guard has requested 1 s and got 5 s, for example, the shortest timeout is 5 s.
+        """
         request = inspection.driver.timeout_for(self.state.wanted)
         was_rounded_up = 0 < request < self.state.timeout  # 0: no guard has set a timeout yet
         if was_rounded_up and self.state.timeout == inspection.timeout:  # it still has that timeout
             return inspection._replace(shortest=inspection.timeout)
         return inspection
 
-    def _want(self, timeout: int) -> None:
-        self.wanted = timeout
+    def _want_delay(self, delay: int) -> None:
+        self.wanted = delay
         # Without a path, this keeper never arms the device, but only takes it over from a guard.
-        self.keeper.use(path=None, timeout=timeout)
+        self.keeper.use(path=None, timeout=delay)
 
     def _present_timeout(self, path: str) -> int:
         """Return a device's timeout in seconds, but at least 1, because 0 means "never fenced"."""

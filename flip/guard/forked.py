@@ -26,6 +26,7 @@ PR_SET_PDEATHSIG = 1  # from <linux/prctl.h>
 CANNOT_EXEC = 127  # the exit status of a child that has not reached the hook, as in a shell
 _SHORTEST_ALARM = 0.001  # seconds; 0 would disable the timer
 
+# A callback, unrelated to the report of the same name in `flip.guard.messages`.
 # Called with a hook's number, its failure or None, and its last line of output.
 Ended = Callable[[int, str | None, str], None]
 
@@ -118,9 +119,9 @@ class ForkedHooks:
             self._prepare()
             for stream, fd in enumerate((self._null, out, err)):
                 os.dup2(fd, stream)
-            for number in signal.valid_signals():
+            for signum in signal.valid_signals():
                 with suppress(OSError, ValueError):  # SIGKILL and SIGSTOP cannot be reset
-                    signal.signal(number, signal.SIG_DFL)
+                    signal.signal(signum, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
             os.execve(argv[0], argv, environ)
         except OSError as error:
@@ -178,22 +179,25 @@ class _Child:
         self._throttled: list[int] = []  # descriptors that are read only at intervals
         self._next_read = 0.0
         out, err, self._exec_error = pipes
-        self._output = HookOutput(lambda line: self._report(line, error=False), self._report)
+        self._output = HookOutput(
+            on_stdout=lambda line: self._report(line, error=False),
+            on_stderr=lambda line: self._report(line, error=True),
+        )
         self._streams = {out: STDOUT, err: STDERR}
         for fd in self._streams:
             os.set_blocking(fd, False)
             selector.register(fd, selectors.EVENT_READ, lambda fd=fd: self._readable(fd))
 
-    def signal(self, number: signal.Signals) -> None:
+    def signal(self, signum: signal.Signals) -> None:
         self._signalled = True
         try:
-            os.killpg(self._pid, number)
+            os.killpg(self._pid, signum)
         except ProcessLookupError:
             # The child has no process group yet. It has not been reaped, so its PID is valid.
-            os.kill(self._pid, number)
+            os.kill(self._pid, signum)
         except PermissionError:
             # The hook has switched users, for example with sudo. Its SIGALRM timer still applies.
-            self._report(f"(cannot send {number.name}: the hook runs as a different user)")
+            self._report(f"(cannot send {signum.name}: the hook runs as a different user)")
 
     def _report(self, line: str, *, error: bool = True) -> None:
         call = self._call
@@ -234,14 +238,15 @@ class _Child:
             self._read(fd)  # only once, because background processes may keep writing
             if fd in registered:
                 self._selector.unregister(fd)
-            discard_output(fd)
+            discard_output(fd)  # gives the pipe a new reader, so that those get no SIGPIPE
             os.close(fd)
-        dropped = self._output.ended()
-        if dropped is not None:
-            self._report(dropped)
+        note_on_dropped_output = self._output.ended()
+        if note_on_dropped_output is not None:
+            self._report(note_on_dropped_output)
         exec_errno = os.read(self._exec_error, 16) if code == CANNOT_EXEC else b""
         os.close(self._exec_error)
         if exec_errno:
             error = OSError(int(exec_errno), os.strerror(int(exec_errno)))
             return f"cannot be started: {why_not(self._call, error)}", ""
-        return verdict(code), self._output.last
+        failure = verdict(code)  # describes the exit status or signal; None on success
+        return failure, self._output.last

@@ -2,7 +2,15 @@
 
 The holder of the lock also keeps a *record* for the next holder. Its first line is the holder's
 PID, or 0 if there is none that may be killed. Each further line is a JSON list for one hook: the
-time by which it ends (0 once it has exited), the system, the data point, and its PID if known.
+time by which it ends (0 once it has exited), the system, the data point, and its PID if known:
+
+    4711
+    [812.5, "db", "primary", 4790]
+    [0.0, "db", "primary"]
+
+The record is normally a separate file in memory (`VolatileFile`), so that a hanging disk cannot
+block the guard. Earlier versions keep it in the lock file itself, as does this one if there is no
+directory in memory. A new holder therefore reads both.
 """
 
 from __future__ import annotations
@@ -42,7 +50,9 @@ class GuardLock:
         self._note = note
         self._fd = -1  # the locked file; -1 unless this process holds the lock
         self._record = VolatileFile(path)
-        self._record_fd = -1  # equal to `_fd` if the record is on the disk
+        # Equal to `_fd` if the record is in the lock file. -1 if it is not open; a write then fails
+        # like any other, with one warning.
+        self._record_fd = -1
         self._line_count = 0
         self._running: dict[Point, OrphanedHook] = {}
         self._warned = False
@@ -74,7 +84,7 @@ class GuardLock:
         try:
             self._open_record()
             orphans |= _parse_record(os.pread(self._record_fd, LARGEST, 0))
-            self._record.supersede()
+            self._record.supersede()  # empties the lock file, if the record is in memory
         except OSError as error:
             self._warn_once(error)
         self._running.clear()
@@ -91,8 +101,14 @@ class GuardLock:
         The new daemon learns from the journal what is left to release. It may have no guard to take
         the lock, and may acquire the same data points without one.
         """
-        if self._daemon in (None, os.getppid()):  # this is the daemon, or it is still the parent
+        if self._daemon is None:  # this process is the daemon
             return False
+        if self._daemon == os.getppid():  # the daemon is still running
+            return False
+        return self._other_daemon_runs()
+
+    def _other_daemon_runs(self) -> bool:
+        """Test the state directory's lock file, which a daemon locks and writes its PID to."""
         with suppress(OSError), open(self._daemon_lock) as file:
             daemon_pid = file.readline().strip()
             if daemon_pid not in ("", str(self._daemon)):
@@ -139,15 +155,19 @@ class GuardLock:
     def evict(self) -> None:
         """Kill the lock's holder; see `TakeoverLock.evict`.
 
-        The PID in the file is current, because the lock is held only while its holder is alive.
-        Only a holder that keeps its record on the disk leaves anything there.
+        A holder writes its PID to the record right after taking the lock.
         """
         with suppress(OSError):
-            path = self._path if os.path.getsize(self._path) else self._record.for_reading()[0]
+            is_record_in_lock_file = os.path.getsize(self._path) > 0
+            path = self._path if is_record_in_lock_file else self._record_path()
             with open(path, encoding="ascii", errors="replace") as file:
                 holder = file.readline()
             if holder.strip().isdecimal() and int(holder) > 1:  # neither "no holder" nor init
                 os.kill(int(holder), signal.SIGKILL)
+
+    def _record_path(self) -> str:
+        """Return where this version keeps the record."""
+        return self._record.for_reading()[0]
 
     def _rewrite(self) -> None:
         """Compact the file. The PID comes first, because a full disk may have no room for more."""
@@ -174,7 +194,7 @@ class GuardLock:
     def _warn_once(self, error: OSError) -> None:
         if not self._warned:
             self._warned = True
-            path = self._path if self._fd < 0 else self._record.for_reading()[0]
+            path = self._path if self._fd < 0 else self._record_path()
             self._note(f"cannot use {path} ({error.strerror}); continuing without it")
 
 

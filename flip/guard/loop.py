@@ -35,7 +35,8 @@ LONGEST_SLEEP = 0.25  # seconds
 ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 STOPPING = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 MEANT_FOR_THE_DAEMON = (signal.SIGUSR1, signal.SIGUSR2)  # from `systemctl kill` or a broad pkill
-# A killed daemon's connection stays open for as long as one of its threads hangs on a disk.
+# The guard asks Linux for this signal at the daemon's death. End-of-file is not enough: a killed
+# daemon's connection stays open for as long as one of its threads hangs on a disk.
 DAEMON_DIED = signal.SIGVTALRM  # has no other use
 CHUNK = 1 << 18  # bytes per read
 KEPT = 1 << 20  # bytes buffered for a stalled daemon before hook output is dropped
@@ -96,7 +97,8 @@ class Channel:
             self._read()
 
     def _read(self) -> None:
-        # Drain the socket: an order must not be executed if end-of-file is queued behind it.
+        # Drain the socket. Orders only queue hooks, so an end-of-file behind them cancels those
+        # before any has started.
         while self.open and self._read_some():
             pass
 
@@ -158,6 +160,7 @@ class Loop:
         self._clock = clock
         self._log_line = log_line
         self._selector = selectors.DefaultSelector()
+        # `_report` and `note` need `_channel`, but nothing calls them during construction.
         self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
         guard_lock = GuardLock(lock, self.note, os.getppid())
         device = LinuxWatchdog(os.path.dirname(lock))
@@ -169,7 +172,9 @@ class Loop:
     def run(self) -> None:
         """Run until the guard has finished, or may obey a signal that asked it to stop."""
         while not self._may_exit():
-            self._selector.select(self._sleep_time())
+            core_due = self._core.due()
+            next_read = self._hooks.read_throttled()
+            self._selector.select(self._sleep_time(core_due, next_read))
             # On a busy host, seconds may pass between any two of these lines. Take the time before
             # reading, so that a deadline expires only if every earlier renewal has been read.
             now = self._clock()
@@ -186,9 +191,9 @@ class Loop:
         """Log a warning, through the daemon if that is running."""
         self._report(Note(text))
 
-    def _sleep_time(self) -> float | None:
-        """Return the seconds until something is due, or None to wait for an event."""
-        times = [at for at in (self._core.due(), self._hooks.read_throttled()) if at is not None]
+    def _sleep_time(self, *due: float | None) -> float | None:
+        """Return the seconds until the first of these times, or None to wait for an event."""
+        times = [at for at in due if at is not None]
         if not times:
             return None
         remaining = max(0.0, min(times) - self._clock())

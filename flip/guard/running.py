@@ -43,9 +43,11 @@ def extended(timeout: float, late: int) -> float:
     On a busy host, a hook that normally takes milliseconds may need seconds, and would never
     complete under a fixed limit. A hook that hangs is still killed.
 
-    :param late: the number of consecutive runs that timed out.
+    :param late: the number of consecutive runs that timed out; the daemon's fallback counts all
+        failures. A timeout of 2 s becomes 4, 8 and then 10 s.
     """
-    # Not `backoff`, for the reason given in `RemoteGuard._start_later`.
+    # Not `backoff`: a daemon may import this module after an upgrade, and the earlier
+    # `flip.durations` that it has loaded lacks that function.
     return max(timeout, min(timeout * 2.0 ** min(late, _MOST_DOUBLINGS), LONGEST))
 
 
@@ -57,10 +59,15 @@ def grace(timeout: float) -> float:
 class RunningCall:
     """A hook call in progress, which runs one program per resource of its data point.
 
+    `step`, `escalation` and `limit` describe the present program. They exist only once `proceed`
+    has returned one.
+
     :ivar call: the whole call.
+    :ivar group_call: chooses each next program, and collects the results.
     :ivar orders: the orders that await the result; empty for a forced release.
     :ivar step: the running program, as a call for one of those resources.
-    :ivar escalation: the signals sent to that program so far.
+    :ivar escalation: sends SIGTERM and then SIGKILL to that program. Its `verdict` is None until
+        the first signal, and then says why the program was ended.
     :ivar limit: the time by which that program will have been killed.
     :ivar late: whether any program of the call timed out.
     :ivar disarmed: whether its data point was disarmed meanwhile, so that any deadline is newer.
@@ -112,12 +119,24 @@ class RunningCall:
 class GuardedPoint:
     """The guard's state for one data point, discarded when idle.
 
+    At most one of three fields is not None, and that gives the phase:
+
+    phase     field               next phase
+    unarmed   none                armed, when the daemon sends a deadline
+    armed     `at`                forcing, at the deadline or the daemon's exit; unarmed, on `down`
+    forcing   `release_cause`     forced, when `down` succeeds; unarmed if the daemon has exited
+    forced    `release_duration`  unarmed, if the daemon exits
+
+    A `Disarm` from the daemon leads from any phase to unarmed. `alive` starts only while the data
+    point is armed. `running` and `orders` are independent of the phase.
+
     :ivar at: the deadline, or None if the data point is not armed.
     :ivar down: the hook that a forced release runs.
     :ivar release_cause: the cause of the forced release in progress, if any.
     :ivar release_duration: the duration of a completed forced release, until the daemon
         acknowledges it.
     :ivar failures: the number of consecutive failures of the forced release.
+    :ivar running: the hook call in progress, if any.
     :ivar orders: the queued orders. A `down` joins a running `down` instead of queueing.
     """
 
@@ -136,6 +155,26 @@ class GuardedPoint:
     def guarded(self) -> bool:
         """True if the data point is armed or being released."""
         return self.at is not None or self.release_cause is not None
+
+    @property
+    def was_forced(self) -> bool:
+        """True from the start of a forced release until the daemon disarms the data point."""
+        return self.release_cause is not None or self.release_duration is not None
+
+    def disarm(self) -> None:
+        """Remove the deadline, and call off or acknowledge a forced release."""
+        self.at = None
+        self.release_cause = None
+        self.release_duration = None
+        self.failures = 0
+        if self.running is not None:
+            self.running.disarmed = True
+
+    def begin_forced_release(self, cause: str) -> None:
+        """Move from armed to forcing."""
+        self.at = None
+        self.release_cause = cause
+        self.failures = 0
 
     @property
     def idle(self) -> bool:
@@ -158,7 +197,7 @@ class GuardedPoint:
 
     def refusal(self, now: float) -> str | None:
         """Return the reason why `alive` must not start, or None if it may."""
-        if self.release_cause is not None or self.release_duration is not None:
+        if self.was_forced:
             return "the lease watchdog has started a forced release"
         if self.at is None:
             return "no lease deadline is set"

@@ -16,7 +16,9 @@ from flip.guard.running import LONGEST
 
 POLL = 0.01  # seconds between attempts
 EVICTION = 1.0  # seconds beyond the longest hook_timeout before an earlier guard is killed
-DENIED = 0.1  # seconds for which a forked child may hold the lock until exec closes it
+# A forked child shares its parent's lock until exec closes the descriptor, so a short refusal does
+# not prove that there is a different guard.
+DENIED = 0.1  # seconds
 
 
 class OrphanedHook(NamedTuple):
@@ -36,7 +38,7 @@ class TakeoverLock(Protocol):
     def take(self) -> Mapping[Point, OrphanedHook] | None:
         """Try to take the lock.
 
-        :returns: the hooks that the previous holder left running, or None if the lock is held.
+        :returns: the hooks that the previous holder left running, or None if the lock is refused.
         """
 
     def give_up(self) -> None:
@@ -64,6 +66,7 @@ class LockWaiter:
         self.held = False
         self._lock = lock
         self._orphans: dict[Point, OrphanedHook] = {}
+        # The first refusal since the lock was last held, or the last eviction.
         self._waiting_since: float | None = None
         self._next_attempt = 0.0
 
@@ -82,19 +85,29 @@ class LockWaiter:
             return False
         self._next_attempt = now + POLL
         orphans = self._lock.take()
-        if orphans is not None:
-            self.held = True
-            self._waiting_since = None
-            # Cap the recorded times, which may come from the clock of an earlier boot.
-            latest = now + max(self.longest, LONGEST) + EVICTION
-            self._orphans = {
-                point: hook._replace(until=min(hook.until, latest))
-                for point, hook in orphans.items()
-            }
-            for point, hook in self._orphans.items():  # this holder may not stay to wait for them
-                if hook.until > now:
-                    self._lock.extend(point, hook.until, hook.pid)
-            return True
+        if orphans is None:
+            self._wait_or_evict(now, note)
+            return False
+        self.held = True
+        self._waiting_since = None
+        self._adopt(orphans, now)
+        return True
+
+    def _adopt(self, orphans: Mapping[Point, OrphanedHook], now: float) -> None:
+        """Remember the hooks that the previous holder has left running."""
+        # Cap the recorded times, which may come from the clock of an earlier boot. A hook that
+        # keeps timing out has its timeout extended, up to `LONGEST` seconds.
+        latest = now + max(self.longest, LONGEST) + EVICTION
+        self._orphans = {
+            point: hook._replace(until=min(hook.until, latest)) for point, hook in orphans.items()
+        }
+        # Taking the lock has emptied the record. Write them back, in case this holder exits first.
+        for point, hook in self._orphans.items():
+            if hook.until > now:
+                self._lock.extend(point, hook.until, hook.pid)
+
+    def _wait_or_evict(self, now: float, note: Callable[[str], None]) -> None:
+        """Handle a refusal: begin to wait, or kill a holder that has had its time."""
         if self._waiting_since is None:
             self._waiting_since = now
             note("waiting for the previous instance to finish releasing resources")
@@ -102,7 +115,6 @@ class LockWaiter:
             self._waiting_since = now
             note("the previous instance did not exit in time; killing it")
             self._lock.evict()
-        return False
 
     def denied(self, now: float) -> bool:
         """Return whether a different guard holds the lock, not just a child about to exec."""
