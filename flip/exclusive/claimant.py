@@ -5,6 +5,15 @@ of voters has granted requests that were sent less than `LeaseTerms.permit` ago.
 if a different node holds or requests the same data point. Claims with identical grants share a
 `RenewalBatch`, which has their times.
 
+The rules that this module keeps are:
+
+- Claim numbers only rise, and a release frees its number and all lower ones (E1).
+- Only a voter's own grant counts, and its age is measured from the sending of the request (E2).
+- A resource is active only while its claim is permitted (E5).
+- A contested claim that has only a minority is withdrawn, so that two rivals cannot block each
+  other, but never once its resource may be active (E6).
+- When a voter asks about a claim that has ended, it gets a release (E7).
+
 `LeaseClient` and `LeasePermit` drive this class. It does no I/O: events and the time are arguments,
 and the claims to send are return values. Rules E1 to E14 are defined in docs/internals/leases.md.
 """
@@ -26,6 +35,7 @@ from flip.wire.messages import ClaimNumber, Numbered
 
 FEWEST_TRIES = 6  # requests to an unresponsive voter within `timeout`
 EARLIER = 0.1  # fraction of the renewal interval; applied once for jitter and once for batching
+_SHORTEST_INTERVAL = 1 - 2 * EARLIER  # the part of the renewal interval that is left after both
 MOST_DOUBLINGS = 4  # limit of the exponential backoff after a claim fails to get a quorum
 _FIRST_BACKOFF = 1 / 4  # the longest wait after a first withdrawal, as a fraction of `timeout`
 _LEAST_BACKOFF = 1 / 4  # the shortest random wait, as a fraction of the longest
@@ -33,7 +43,11 @@ _LEAST_BACKOFF = 1 / 4  # the shortest random wait, as a fraction of the longest
 
 @dataclass(frozen=True, slots=True)
 class _Request:
-    """A request that `voter` may still answer; `sent` is the time at which it was sent."""
+    """A request that `voter` may still answer.
+
+    :ivar sent: the time from which a grant counts. That is when the request was sent, unless the
+        lease has changed since; see `Claimant._change_terms`.
+    """
 
     voter: str
     sent: float
@@ -55,12 +69,23 @@ class LeaseExtension(NamedTuple):
 class Claimant:
     """This node's claims to the data points of one exclusive system.
 
-    Each data point is in exactly one of three states:
+    Each data point is in exactly one of four states:
 
-    - *idle*, before `pursue` and after `relinquish`;
-    - *claimed*, in `_batches`. The claim may be replaced (E1) or withdrawn (E6) until `begin`, and
-      never afterwards, because its resource may then be active;
-    - *backing off*, in `_backoff_until`, from a withdrawal until `expire` claims it again.
+    state        kept in               next state
+    idle                               requested, by `pursue`
+    requested    `_batches`            begun, by `begin`; backing off, if `expire` withdraws it
+    backing off  `_backoff_until`      requested, by `expire`
+    begun        `_batches`, `_begun`  none, because its resource may be active
+
+    `relinquish` leads from any state to idle. `refused` may replace a requested claim with one that
+    has a higher number.
+
+    A data point is also a *leftover* until its first `relinquish`, because an earlier run may have
+    left it active. The caller must run `down` and `relinquish` before it first calls `pursue`:
+    the release of any new claim would also free the earlier run's grant.
+
+    Two methods drop grants but keep the claims. `disregard` keeps the deadlines, so the resources
+    stay active. `forfeit` voids those too.
 
     The caller must pass each request that it sends to `asked`, and each response to `heard` and
     `answered`. It must call `expire` regularly, and send the voters a release for every claim that
@@ -108,10 +133,16 @@ class Claimant:
         configured = frozenset(data)
         self._leftovers |= configured - self._data
         self._data = configured
-        if terms == self.terms:
-            return
-        # A grant lasts for the lease that was requested. Shifting the send times by the difference
-        # preserves each expiry under the new lease.
+        if terms != self.terms:
+            self._change_terms(terms)
+
+    def _change_terms(self, terms: LeaseTerms) -> None:
+        """Drop the removed voters, and keep the expiry of every other grant and request.
+
+        A grant lasts for the lease that was requested, but its expiry is computed as the send time
+        plus the present lease. The send times are therefore shifted: if the lease rises from 3 to
+        5 s, a request sent at 100 counts as sent at 98, and its grant still expires at 103.
+        """
         lease_increase = terms.lease - self.terms.lease
         self.terms = terms
         for batch in self._batches:
@@ -179,28 +210,39 @@ class Claimant:
         return None
 
     def expire(self, now: float) -> list[Numbered]:
-        """Retry claims after their backoff; withdraw and return stuck, contested claims (E6)."""
-        for datum in [datum for datum, until in self._backoff_until.items() if until <= now]:
-            del self._backoff_until[datum]
-            self.pursue(datum)
+        """Do the periodic work; withdraw and return the stuck, contested claims (E6)."""
+        self._end_backoffs(now)
         self._batches.join(now, oldest=now - self.terms.permit)
-        withdrawn = []
-        for batch in self._batches:
-            # `split` means a split vote: since that time, only a minority has granted the batch.
-            if not batch.granted or _permits(batch, now):
-                batch.split = None
-            elif batch.split is None:
-                batch.split = now
-            elif now - batch.split >= self._timeout:
-                withdrawn += [
-                    (datum, number)
-                    for datum, number in batch.claims.items()
-                    if self._blocks_rival(datum, now)
-                ]
+        withdrawn = self._stuck_claims(now)
         for datum, _ in withdrawn:
             self._back_off(datum, now)
         self._forget_requests(now)
         return withdrawn
+
+    def _end_backoffs(self, now: float) -> None:
+        for datum in [datum for datum, until in self._backoff_until.items() if until <= now]:
+            del self._backoff_until[datum]
+            self.pursue(datum)
+
+    def _stuck_claims(self, now: float) -> list[Numbered]:
+        """Return the contested claims that have had only a minority for `timeout`.
+
+        This also updates `RenewalBatch.split`, the time since which a batch has had a minority.
+        """
+        stuck = []
+        for batch in self._batches:
+            has_minority = bool(batch.granted) and not _permits(batch, now)
+            if not has_minority:
+                batch.split = None
+            elif batch.split is None:
+                batch.split = now
+            elif now - batch.split >= self._timeout:
+                stuck += [
+                    (datum, number)
+                    for datum, number in batch.claims.items()
+                    if self._blocks_rival(datum, now)
+                ]
+        return stuck
 
     def _blocks_rival(self, datum: str, now: float) -> bool:
         """Return whether a claim was contested recently, and can still be withdrawn."""
@@ -224,13 +266,16 @@ class Claimant:
         A hash can only renew grants, so a claim that the voter has not granted is named. The voter
         compares the hash with all its grants to this node. If any granted claim is due, the hash
         therefore covers all of them.
+
+        As an exception, an unresponsive voter is probed with the hash if that covers every claim
+        and all are permitted. Should it return without these grants, it reports a mismatch.
         """
         due = self._due_batches(voter, now)
         if not due:
             return {}, []
         is_one_permitted_batch = len(self._batches) == 1 and _permits(due[0], now)
         if is_one_permitted_batch and self.is_unresponsive(voter, now):
-            return self._batches.claims(due), []  # the cheapest way to detect the voter's return
+            return self._batches.claims(due), []
         oldest = now - self.terms.permit
 
         def is_granted(batch: RenewalBatch) -> bool:
@@ -243,15 +288,19 @@ class Claimant:
         return by_hash, self._most_urgent(voter, ungranted, most, now)
 
     def by_name(self, voter: str, nonce: int, now: float, most: int) -> list[Numbered]:
-        """Return up to `most` claims to request by name after a renewal's hash did not match."""
+        """Return up to `most` claims to request by name after a renewal's hash did not match.
+
+        The claims of that renewal are moved into batches of their own.
+        """
         request = self._find_request(voter, nonce)
-        batches = [] if request is None else self._split_off(request.claims)
+        batches = [] if request is None else self._isolate(request.claims)
         return self._most_urgent(voter, batches, most, now)
 
-    def _split_off(self, claims: Claims) -> list[RenewalBatch]:
+    def _isolate(self, claims: Claims) -> list[RenewalBatch]:
         """Give those of `claims` that are still current batches of their own, and return these.
 
-        What is then recorded in the batches affects no other claim (lemma 4).
+        What is then recorded in the batches affects no other claim, so none gains a grant that it
+        did not get.
         """
         return self._batches.apart(claims)
 
@@ -267,8 +316,8 @@ class Claimant:
     ) -> list[Numbered]:
         """Return up to `most` claims, preferring the least recently granted, then requested."""
         if sum(len(batch.claims) for batch in batches) > most:
-            # Skip the batches that the voter has granted within the shortest renewal interval.
-            recent = now - self.terms.renewal * (1 - 2 * EARLIER)
+            # Skip the batches that the voter has granted too recently for a renewal to be due.
+            recent = now - self.terms.renewal * _SHORTEST_INTERVAL
             batches = [batch for batch in batches if batch.granted.get(voter, NEVER) < recent]
             batches.sort(
                 key=lambda batch: (batch.granted.get(voter, NEVER), batch.due.get(voter, NEVER))
@@ -279,7 +328,7 @@ class Claimant:
         """Record that a request is being sent, with a unique nonce (E2); schedule its retry."""
         self._requests[nonce] = _Request(voter, now, claims)
         self._unanswered_since.setdefault(voter, now)
-        for batch in self._split_off(claims):
+        for batch in self._isolate(claims):
             batch.due[voter] = now + self._timeout / FEWEST_TRIES
 
     def _find_request(self, voter: str, nonce: int) -> _Request | None:
@@ -319,24 +368,31 @@ class Claimant:
         if granted is not None:
             claims = {datum: number for datum, number in granted if claims.get(datum) == number}
         next_renewal = sent + self.terms.renewal * self._rng.uniform(1.0 - EARLIER, 1.0)
-        for batch in self._split_off(claims):
+        for batch in self._isolate(claims):
             was_permitted = _permits(batch, now)
             batch.granted[voter] = max(sent, batch.granted.get(voter, sent))
             batch.due[voter] = max(next_renewal, batch.due.get(voter, next_renewal))
-            if len(batch.granted) >= self.terms.quorum:
-                deadline = self._quorum_time(batch) + self.terms.permit
-                if deadline > batch.deadline:
-                    batch.deadline = deadline
-                    extension.prolonged.append(batch.claims.keys())
+            if self._advance_deadline(batch):
+                extension.prolonged.append(batch.claims.keys())
             if _permits(batch, now):
                 batch.split = None
                 if not was_permitted:
                     extension.permitted.extend(batch.claims)
             elif batch.split is None:
-                batch.split = now
+                batch.split = now  # from now on, it has only a minority
         for datum in extension.permitted:
             self._failures.pop(datum, None)
         return extension
+
+    def _advance_deadline(self, batch: RenewalBatch) -> bool:
+        """Move a batch's deadline as far as a quorum's grants allow; return whether it moved."""
+        if len(batch.granted) < self.terms.quorum:
+            return False
+        deadline = self._quorum_time(batch) + self.terms.permit
+        if deadline <= batch.deadline:
+            return False
+        batch.deadline = deadline
+        return True
 
     def _quorum_time(self, batch: RenewalBatch) -> float:
         """Return the oldest send time in the newest quorum of grants, which must exist."""
@@ -350,7 +406,9 @@ class Claimant:
             If it is greater, the claim is obsolete at that voter, and would never be granted.
         """
         refused = tuple(refused)
-        self.contested(refused, now)  # marks only the claims whose own number came back
+        # A voter that returns the current claim's own number has refused it because of a rival.
+        # `contested` ignores all other entries.
+        self.contested(refused, now)
         replaced = []
         for datum, seen in refused:
             self._numbers.rise_above(seen)
@@ -398,11 +456,12 @@ class Claimant:
     def lease_end(self, datum: str) -> float:
         """Return a time until which a quorum certainly keeps its grants; requires a `deadline`.
 
-        It is not derived from the deadline, which may stem from different terms. Only if a change
-        of configuration has discarded the quorum's grants does the deadline serve as a lower bound.
+        It is computed from the grants, because the deadline may stem from earlier terms.
         """
         batch = self._batches.of[datum]
         if len(batch.granted) < self.terms.quorum:
+            # A change of configuration has discarded the grants. Every deadline precedes the end
+            # of the lease from which it was computed, so it is a safe answer.
             return batch.deadline
         return self._quorum_time(batch) + self.terms.lease
 
@@ -420,7 +479,7 @@ class Claimant:
             self._requests.clear()
         else:
             forfeited = {datum: number for datum in data if (number := self.number(datum))}
-            batches = self._split_off(forfeited)
+            batches = self._isolate(forfeited)
             for nonce, request in self._requests.items():
                 claims = dict(request.claims)
                 for datum in data:
@@ -432,7 +491,7 @@ class Claimant:
             batch.deadline = NEVER
 
     def grants(self, datum: str) -> Mapping[str, float]:
-        """Return the voters that granted the current claim, each with the request's send time."""
+        """Return the voters that granted the current claim, each with its `_Request.sent`."""
         batch = self._batches.of.get(datum)
         return batch.granted if batch is not None else {}
 

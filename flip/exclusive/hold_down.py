@@ -36,6 +36,35 @@ class HoldDownMemory(Memory, frozen=True):
     forced: bool = False
 
 
+class _StorageHistory:
+    """Tells which revisions are newer than any loss of this node's storage.
+
+    The cluster records the identity of each member's storage. If it knew the present storage under
+    one revision, any former storage was lost by then, and has granted nothing under a later one.
+
+    For example, the disk is lost under revision 5, and revision 6 records the new one. If revision
+    7 raises a lease, no lost grant has the longer lease, so the hold-down is not extended. If
+    revision 6 raises it, the hold-down is extended.
+
+    :param known: returns whether the cluster knew the present storage under a revision.
+    """
+
+    def __init__(self, known: Callable[[int], bool], revision: int) -> None:
+        self._known_under = known
+        self._revision = revision
+        self._was_known = known(revision)  # under `_revision` or an earlier one
+
+    def advance(self, revision: int) -> bool:
+        """Move on to a revision; return whether the storage was known under an earlier one."""
+        was_known_earlier = False
+        if revision > self._revision:
+            # Ask about the former revision again, because the answer may have changed since.
+            was_known_earlier = self._was_known or self._known_under(self._revision)
+        self._was_known = was_known_earlier or self._known_under(revision)
+        self._revision = revision
+        return was_known_earlier
+
+
 class VoterHoldDown:
     """The period after startup or a forced reconfiguration during which this node may not vote.
 
@@ -46,8 +75,8 @@ class VoterHoldDown:
     Construction only computes `until`. Call `resume`, if there is a previous run's memory, and then
     `begin`.
 
-    :param known: returns whether the cluster knew this node's present storage under a revision. Any
-        former storage was lost by then, and cannot have granted anything under a later revision.
+    :param known: returns whether the cluster knew this node's present storage under a revision; see
+        `_StorageHistory`.
     :ivar until: the clock time at which the hold-down ends; not in the future if there is none.
     """
 
@@ -58,9 +87,7 @@ class VoterHoldDown:
         journal: Journal,
         known: Callable[[int], bool] = lambda revision: False,
     ) -> None:
-        self._knew_storage_at = known
-        self._revision = config.revision
-        self._storage_was_known = known(config.revision)  # under this revision or an earlier one
+        self._storage = _StorageHistory(known, config.revision)
         self._clock = clock
         self._journal = journal
         self._name = _name(config)
@@ -78,32 +105,30 @@ class VoterHoldDown:
         This node may have voted before in a system that is added. A forced reconfiguration removes
         voters, and the leases that they granted are unknown.
         """
-        # The lost storage has granted nothing under such a revision, so its leases do not matter.
-        postdates_loss = self._advance_revision(config.revision)
-        if self._name != _name(config):
+        postdates_loss = self._storage.advance(config.revision)
+        is_forced = self._name != _name(config)
+        if is_forced:
             self._start_forced_hold_down(config)
-            postdates_loss = False
-        required_until = self.until if postdates_loss else self._began + self._duration(config)
+        may_have_unknown_grants = is_forced or not postdates_loss  # under this configuration
+        required_until = self.until
+        if may_have_unknown_grants:
+            required_until = self._began + self._duration(config)
         now = self._clock.seconds()
-        if postdates_loss and self.until <= now:
+        if required_until > max(self.until, now):
+            self._extend(required_until)
+            return
+        if self.until > now:
+            return  # the hold-down continues; a lowered lease does not end it sooner
+        if not may_have_unknown_grants:
             self._knows_all_grants = True
-        is_extended = required_until > max(self.until, now)
-        is_over = max(required_until, self.until) <= now  # a lowered lease does not end it sooner
-        if is_extended:
-            self.until = required_until
-            self._timers.clear()
-            self.begin()
-        elif is_over and any(config.id in system.voters for system in config.systems.values()):
+        # A node that votes nowhere has waited for nothing, so it must not write the marker.
+        if any(config.id in system.voters for system in config.systems.values()):
             self._end()  # earlier runs' grants have expired, and this run's are in the journal
 
-    def _advance_revision(self, revision: int) -> bool:
-        """Move on to a revision; return whether the storage was known under an earlier one."""
-        was_known_earlier = revision > self._revision and (
-            self._storage_was_known or self._knew_storage_at(self._revision)
-        )
-        self._storage_was_known = was_known_earlier or self._knew_storage_at(revision)
-        self._revision = revision
-        return was_known_earlier
+    def _extend(self, until: float) -> None:
+        self.until = until
+        self._timers.clear()
+        self.begin()
 
     def _start_forced_hold_down(self, config: Config) -> None:
         """Take the identity of the new era, and count the hold-down from now."""
@@ -122,7 +147,8 @@ class VoterHoldDown:
         """Continue the previous run's hold-down, during which this node has granted nothing."""
         needs_hold_down = self.until > self._began
         if memory.name == self._name and needs_hold_down:
-            # This run's duration counts from the former beginning, but never shortens the wait.
+            # This run's duration, `until - _began`, counts from the former beginning instead. It
+            # never shortens the wait.
             self.until = max(memory.until, memory.began + self.until - self._began)
             self._began = memory.began
             self._forced = memory.forced
@@ -172,7 +198,11 @@ class VoterHoldDown:
         return "its state directory is new or has lost the record of earlier grants"
 
     def _end(self) -> None:
-        """Write the marker, so that the next run needs no hold-down."""
+        """Write the marker, so that the next run needs no hold-down.
+
+        `_knows_all_grants` stays as it is: a later configuration may show that an unknown grant
+        has a longer lease than this hold-down has covered.
+        """
         if self._journal.has_grants_of(self._name):
             return
         self._journal.keep_grants_of(self._name).addCallback(self._log_end)

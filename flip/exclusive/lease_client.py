@@ -6,8 +6,12 @@ lease watchdog). Claims are requested *by name* in a `GrantRequest`, or renewed 
 in a `GrantRenewal`. Messages are built with 0 for the incarnation and the digest, which the
 transport fills in.
 
-New requests and releases are sent by `act`, at the end of a reconciliation pass or when a response
-requires it. A timer drives retries and renewals (E8 in docs/internals/leases.md).
+`act` sends new requests and the releases of claims that end here, at the end of a reconciliation
+pass or when a response requires it. A voter that mentions an ended claim gets its release at once.
+A timer drives retries and renewals (E8 in docs/internals/leases.md).
+
+A message to this node's own voter may be answered before `send` returns, so each request is
+recorded before it is sent.
 """
 
 from __future__ import annotations
@@ -44,7 +48,8 @@ from flip.wire.messages import (
 # unresponsive one.
 BURST = 1500
 SAMPLE = 50
-SLICE = 150  # data points requested from a voter per event-loop iteration
+# Any list of requests is sent in slices of this many data points, one per event-loop iteration.
+SLICE = 150
 _NONCE_BITS = 63  # so that a nonce fits a signed 64-bit integer
 TOLERANCE = 0.5  # seconds; time synchronization corrects a clock in smaller steps
 
@@ -118,7 +123,7 @@ class LeaseClient:
                 system.name,
                 claimant,
                 guard,
-                self._now,
+                self._checked_time,
                 on_pending=self._act_soon,
                 on_deadline=self._check_lapses_by,
             )
@@ -139,7 +144,7 @@ class LeaseClient:
         """Note when a voter begins a hold-down, during which it ignores requests (E4)."""
         before = change.record_before
         after = change.record
-        if after is not None and reported(after).no_grants:
+        if after is not None and reported(after).no_grants:  # it gossips that it grants nothing
             same_run = before is not None and before.boot == after.boot
             already_seen = same_run and reported(before).no_grants
             if not already_seen:
@@ -148,17 +153,20 @@ class LeaseClient:
     def unreachable(self, system: str) -> dict[str, float]:
         """Return `Claimant.unreachable`, without the voters that may still be in hold-down."""
         now = self._clock.seconds()
-        # A hold-down that began by this time is over, and the voter has had time to answer.
-        cutoff = now - self._longest_hold_down - self._timeout
         return {
             voter: seconds
             for voter, seconds in self.permits[system].claimant.unreachable(now).items()
-            if self._held_down.get(voter, cutoff) <= cutoff
+            if not self._may_be_held_down(voter, now)
         }
+
+    def _may_be_held_down(self, voter: str, now: float) -> bool:
+        """Return whether a voter's hold-down may last, or has left it no time to answer."""
+        began = self._held_down.get(voter)
+        return began is not None and began > now - self._longest_hold_down - self._timeout
 
     def act(self) -> None:
         """Send the pending releases and new requests to the voters."""
-        now = self._now()
+        now = self._checked_time()
         for name, permit in self.permits.items():
             releases = permit.unsent_releases
             permit.unsent_releases = []
@@ -172,7 +180,7 @@ class LeaseClient:
 
     def _ask_again(self) -> None:
         """Withdraw stuck claims, and send all retries and renewals that are due."""
-        now = self._now()
+        now = self._checked_time()
         for permit in self.permits.values():
             permit.unsent_releases += permit.claimant.expire(now)
         self.act()
@@ -217,7 +225,7 @@ class LeaseClient:
         if permit is None:
             return
         claimant = permit.claimant
-        now = self._now()
+        now = self._checked_time()
         claimant.heard(sender, answer.nonce)
         if answer.same:
             all_claims = None  # of the renewal with this nonce
@@ -245,7 +253,7 @@ class LeaseClient:
 
     def _ask_for_more(self) -> None:
         """Request the next `SLICE` of the postponed claims, except those that have ended since."""
-        now = self._now()
+        now = self._checked_time()
         unasked = self._unasked
         self._unasked = {}
         for (name, voter), claims in unasked.items():
@@ -263,12 +271,14 @@ class LeaseClient:
         if permit is None:
             return
         permit.claimant.heard(sender, answer.nonce)
-        extension = permit.claimant.answered(sender, answer.nonce, answer.granted, self._now())
+        extension = permit.claimant.answered(
+            sender, answer.nonce, answer.granted, self._checked_time()
+        )
         self._apply_extension(answer.system, extension)
         # A late grant for a claim that has ended is answered with a release (E6).
         ended = permit.claimant.over(answer.granted)
         self._transport.release(sender, answer.system, ended)
-        replaced = permit.claimant.refused(answer.refused, self._now())
+        replaced = permit.claimant.refused(answer.refused, self._checked_time())
         permit.unsent_releases += replaced
         if permit.unsent_releases:
             self._act_soon()
@@ -284,7 +294,7 @@ class LeaseClient:
         """Answer a voter's query with a release of the claims that have ended (E7)."""
         permit = self.permits.get(query.system)
         if permit is not None:
-            permit.claimant.contested(query.points, self._now())
+            permit.claimant.contested(query.points, self._checked_time())
             ended = permit.claimant.over(query.points)
             self._transport.release(sender, query.system, ended)
 
@@ -300,8 +310,12 @@ class LeaseClient:
             self._note("guarded", text, EventDetails(system, (datum,)))
         self._notify(system, (datum,))
 
-    def _now(self) -> float:
-        """Return the time, but first void all leases if the wall clock has jumped."""
+    def _checked_time(self) -> float:
+        """Return the time, but first void all leases if the wall clock has jumped.
+
+        Use this wherever a lease is requested, extended or tested. Timers and diagnostics read the
+        clock directly.
+        """
         jump = self._clock_jumps.check()
         if jump and any(permit.claimant.active for permit in self.permits.values()):
             for permit in self.permits.values():

@@ -1,6 +1,6 @@
 """The permit of an exclusive system: a claimant's leases, and the guard that enforces them.
 
-The reconciler calls the methods of `Permit`, which documents them; `LeaseClient` calls the others.
+The reconciler calls the methods of `Permit`; `LeaseClient` calls the others.
 A data point is *started* from `begin` until `relinquish`. During that time the guard (the lease
 watchdog) has its deadline, at which it runs `down` even if the daemon cannot.
 """
@@ -49,6 +49,7 @@ class LeasePermit:
         self._forced: set[str] = set()  # the guard refuses `alive` until these are relinquished
 
     def permitted(self, datum: str) -> bool:
+        """Return whether `alive` may run: the lease is valid, and no forced release has begun."""
         return datum not in self._forced and self._leased(datum)
 
     def _leased(self, datum: str) -> bool:
@@ -61,13 +62,19 @@ class LeasePermit:
             self._forced.add(datum)
 
     def lapsed(self, datum: str) -> bool:
+        """Return whether a started data point has no valid lease.
+
+        One that gets a new lease during its forced release is neither lapsed nor permitted.
+        """
         return datum in self._downs and not self._leased(datum)
 
     def pursue(self, datum: str) -> None:
+        """Request the lease, and keep it renewed until `relinquish`."""
         self.claimant.pursue(datum)
         self._on_pending()
 
     def begin(self, datum: str, down: HookCall) -> None:
+        """Give the guard the deadline and the `down` hook, before `alive` starts."""
         self._downs[datum] = down
         self.claimant.begin(datum)
         self.arm((datum,))
@@ -76,9 +83,11 @@ class LeasePermit:
             self._on_deadline(deadline - NOTICE)
 
     def kill(self, datum: str) -> None:
+        """Kill a running `alive`."""
         self.guard.kill((self._system, datum))
 
     def relinquish(self, datum: str) -> None:
+        """Disarm the guard and release the lease of a data point that is not active."""
         self._reported.discard(datum)
         self._forced.discard(datum)
         if self._downs.pop(datum, None) is not None:
@@ -93,7 +102,8 @@ class LeasePermit:
         first = next(iter(data))  # all data points of a batch have the same deadline
         deadline = self.claimant.deadline(first)
         downs = self._downs
-        if len(data) < self.claimant.count:  # a batch with all claims needs no filtered copy
+        # Every started data point has a claim, so a batch with all claims needs no filtered copy.
+        if len(data) < self.claimant.count:
             downs = {datum: downs[datum] for datum in data if datum in downs}
         if deadline is not None and downs:
             # Only the watchdog device needs the end of the lease, which follows the deadline (E12).
@@ -110,8 +120,11 @@ class LeasePermit:
                 yield started, data
 
     def lapses(self) -> tuple[list[str], list[str]]:
-        """Return the started data points whose lease has lapsed, and messages for new lapses."""
-        batches = (data for datum, data in self._started_batches() if not self._leased(datum))
+        """Return the started data points whose lease has lapsed, and messages for new lapses.
+
+        Each lapse gets a message only in the first call that finds it.
+        """
+        batches = (data for sample, data in self._started_batches() if not self._leased(sample))
         lapsed = [datum for data in batches for datum in data if datum in self._downs]
         unreported = [datum for datum in lapsed if datum not in self._reported]
         self._reported = set(lapsed)
@@ -128,7 +141,7 @@ class LeasePermit:
         terms = self.claimant.terms
         grants = self.claimant.grants(datum)
         if len(grants) < terms.quorum:
-            return ""
+            return ""  # a lapse leaves the old grants in place, so these were discarded
         quorum_time = sorted(grants.values())[-terms.quorum]
         # The voters whose newer grant would have extended the lease; 0.0 stands for no grant.
         silent = [voter for voter in terms.voters if grants.get(voter, 0.0) <= quorum_time]

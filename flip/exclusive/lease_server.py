@@ -65,10 +65,10 @@ class LeaseServer:
         self._timers.stop()
 
     def _requested(self, sender: str, request: GrantRequest) -> None:
-        if self._refuses(sender, request):
+        if self._ignores(sender, request):
             return
         reply = self.voter.request(sender, request, self._clock.seconds())
-        if reply is None:
+        if reply is None:  # this node abstains, or does not vote on this sender's claims
             return
         self._award(reply.awards)
         self._answer(sender, request.nonce, request.system, reply.granted, reply.refused)
@@ -77,18 +77,19 @@ class LeaseServer:
         self._schedule_expiry((request.system, datum) for datum, _ in request.points)
 
     def _renewed(self, sender: str, renewal: GrantRenewal) -> None:
-        if self._refuses(sender, renewal):
+        if self._ignores(sender, renewal):
             return
         hash_matches = self.voter.renew(sender, renewal, self._clock.seconds())
-        if hash_matches is not None:
+        if hash_matches is not None:  # None means that the renewal is ignored
             self._transport.send(
                 sender, AllGranted(0, 0, renewal.nonce, renewal.system, hash_matches)
             )
 
-    def _refuses(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
+    def _ignores(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
         """Return whether a request is ignored for a configuration mismatch, and log it if so.
 
-        One that renews a fenced claim which a change has ended is exempt (E13).
+        One that renews a fenced claim which a change has ended is exempt, because the holder's
+        host is reset if that lease ends before the release does (E13).
         """
         objection = self.voter.objection(request)
         if objection is None or self.voter.prolonged(sender, request, self._clock.seconds()):
@@ -137,7 +138,10 @@ class LeaseServer:
             )
 
     def _kept(self, durable: bool, awards: Sequence[PendingGrant]) -> None:
-        """Complete new grants after their write, and send them if they are on disk."""
+        """Complete new grants after their write, and send them if they are on disk.
+
+        A failed write may still have reached the disk, so its grants are kept too, but not sent.
+        """
         current = self.voter.settle(awards, self._clock.seconds())
         if durable:
             self._send_grants(current)

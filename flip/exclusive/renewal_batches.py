@@ -3,8 +3,9 @@
 An event that affects part of a batch first splits that part off. A claim therefore never has more
 grants than it would have if tracked individually.
 
-`Claimant` keeps its claims here. Lemma 4 in docs/internals/leases.md states what each operation
-must preserve.
+`Claimant` keeps its claims here. Every operation must preserve this (lemma 4 in
+docs/internals/leases.md): if a batch has a time for a voter, that voter has granted each of its
+claims, to a request sent at that time or later.
 """
 
 from __future__ import annotations
@@ -82,8 +83,12 @@ class RenewalBatches:
         return batch.claims.pop(datum)
 
     def claims(self, batches: list[RenewalBatch]) -> Claims:
-        """Return a snapshot of the batches' claims; for all batches, it is a cached object."""
-        if len(batches) < len(self._batches):
+        """Return a snapshot of the claims of distinct, current batches. It must not be changed.
+
+        The snapshot of all batches stays the same object until a claim is added or removed.
+        """
+        are_all = len(batches) >= len(self._batches)
+        if not are_all:
             return _claims_of(batches)
         if self._all_claims is None:
             self._all_claims = _claims_of(batches)
@@ -123,7 +128,7 @@ class RenewalBatches:
             return
         by_state: defaultdict[Hashable, list[RenewalBatch]] = defaultdict(list)
         for batch in self._batches:
-            if batch.deadline > now:
+            if batch.deadline > now:  # only a quorum's grants set a deadline
                 valid_grants = frozenset(
                     (voter, sent) for voter, sent in batch.granted.items() if sent > oldest
                 )
@@ -132,6 +137,7 @@ class RenewalBatches:
             *smaller, largest = sorted(group, key=lambda batch: len(batch.claims))
             for batch in smaller:
                 largest.claims.update(batch.claims)
+                # The valid grants are equal, but the expired ones may differ.
                 largest.granted = _earlier(largest.granted, batch.granted)
                 largest.due = _earlier(largest.due, batch.due)
                 self.of.update(dict.fromkeys(batch.claims, largest))

@@ -6,9 +6,16 @@ an *award* until it is on disk, and is not sent before then (E1). Each positive 
 after its release, or when all promises have ended (E3). Leases are in milliseconds, as in the
 messages; all other times are in seconds.
 
-The word "fence" has two meanings. A *fenced system* (`System.fence`) relies on the watchdog device.
-`System.fenced` lists data points behind a *lease barrier*: a resource is moving between them, so
-nobody may get their lease.
+Safety rests on these rules:
+
+- A grant is on disk, with a lease that covers its promises, before it is sent (E1, E4).
+- After a failed write, the data point is *doubtful*, and gets no answer until a write succeeds.
+- A voter that may have lost grants answers nothing until they have expired: its *hold-down* (E4).
+- Requests with a different voter list or a longer lease than configured are ignored (E9).
+
+A *fenced* system relies on the watchdog device, which resets the host if a lease ends before its
+release. When a change ends a claim of such a system, the claim is *outgoing*: it is still renewed
+until it is released or has expired (E13).
 
 `LeaseServer` drives this class. It does no network I/O: events and the time are arguments, and
 responses are return values. Rules E1 to E14 are defined in docs/internals/leases.md.
@@ -91,6 +98,10 @@ class _History:
         """Return whether a claim was replaced by a later one, or has been released."""
         return number < self.seen or number <= self.released
 
+    def is_current(self, number: ClaimNumber) -> bool:
+        """Return whether a claim is the latest that was seen, and has not been released."""
+        return self.released < number == self.seen
+
 
 @dataclass(slots=True)
 class _GrantDigest:
@@ -110,12 +121,37 @@ class _GrantDigest:
     renewed: float | None = None
 
 
-class _FencedSystem(NamedTuple):
-    """The claims that a system with a watchdog device allows, and the hash of its voters."""
+class _VotedSystem(NamedTuple):
+    """The settings of a system in which this node is a voter.
+
+    :ivar data: the data points that may be granted.
+    :ivar voters: the hash of the voter list.
+    :ivar longest_lease: the longest lease that may be requested, in milliseconds.
+    """
 
     data: frozenset[str]
     claimants: frozenset[str]
     voters: bytes
+    longest_lease: int
+    has_watchdog_device: bool
+
+
+def _voted_systems(config: Config) -> dict[str, _VotedSystem]:
+    """Return the systems in which this node is a voter, by name."""
+    systems = {}
+    for name, system in config.systems.items():
+        if config.id in system.voters:
+            # A resource is moving between these data points, so nobody may get their lease. The
+            # name of the field is unrelated to the watchdog device.
+            behind_barrier = system.fenced
+            systems[name] = _VotedSystem(
+                data=frozenset(system.data) - behind_barrier,
+                claimants=frozenset(config.servers_of(name)),
+                voters=voters_hash(system.voters),
+                longest_lease=LeaseTerms.of(system).asked_for(),
+                has_watchdog_device=system.fence is not None,
+            )
+    return systems
 
 
 class _Outgoing(NamedTuple):
@@ -129,7 +165,50 @@ class _Outgoing(NamedTuple):
 NONE = ClaimNumber(0, 0)  # lower than every real claim number
 
 
-def _allows(systems: Mapping[str, _FencedSystem], point: Point, node: str) -> bool:
+class _OutgoingClaims:
+    """The granted claims of fenced systems that a change of configuration has ended (E13).
+
+    :ivar claims: by data point. It may include some that have since been released or have expired.
+    """
+
+    def __init__(self, store: Grants) -> None:
+        self.claims: dict[Point, _Outgoing] = {}
+        self._store = store
+        self._fenced_systems: dict[str, _VotedSystem] = {}
+
+    def switch(self, systems: Mapping[str, _VotedSystem]) -> None:
+        """Add the granted claims that were allowed so far, and drop all that `systems` allow."""
+        before = self._fenced_systems
+        self._fenced_systems = {
+            name: system for name, system in systems.items() if system.has_watchdog_device
+        }
+        if before:
+            for point, grant in self._store.grants().items():
+                if _allows(before, point, grant.node):
+                    name, _ = point
+                    self.claims[point] = _Outgoing(grant.node, grant.number, before[name].voters)
+        self.claims = {
+            point: claim
+            for point, claim in self.claims.items()
+            if not _allows(self._fenced_systems, point, claim.node)
+        }
+
+    def drop_ended(self, has_expired: Callable[[Point], bool]) -> None:
+        """Drop the claims whose grant is gone or has expired."""
+        grants = self._store.grants()
+
+        def is_granted(point: Point, claim: _Outgoing) -> bool:
+            grant = grants.get(point)
+            return grant is not None and grant.node == claim.node and grant.number == claim.number
+
+        self.claims = {
+            point: claim
+            for point, claim in self.claims.items()
+            if is_granted(point, claim) and not has_expired(point)
+        }
+
+
+def _allows(systems: Mapping[str, _VotedSystem], point: Point, node: str) -> bool:
     """Return whether a data point belongs to one of `systems`, and `node` may claim it."""
     name, datum = point
     system = systems.get(name)
@@ -142,7 +221,12 @@ class Voter:
     The caller must write every returned `PendingGrant` to `store` at once, and call `settle` when
     the write has ended. In between, the data point is in `_awarded`, and its grant cannot expire.
     Every other grant in the store has its times in `_answered` and `_promised`. These lag behind
-    the renewals by hash, so read them through `_last_answer` and `expiry`.
+    the renewals by hash, so read them through `_last_answer` and `expiry`. This class itself writes
+    to `store` only to revoke a grant or to lower its lease, for which no answer waits.
+
+    A renewal by hash is noted in one of the `_digests`, which are safe under two conditions. Every
+    change to the grants, awards or histories calls `_drop_digests`. Every read of a grant's times
+    first calls `_apply_renewals`.
 
     :param timeout: seconds for which a refused request is remembered.
     :param now: the start time of this process; stored grants count as renewed then (E4).
@@ -167,14 +251,14 @@ class Voter:
         self._unleased = unleased
         self._store = store
         self._digests: dict[tuple[str, str, int], _GrantDigest] = {}  # by holder, system and lease
-        self._fenced_systems: dict[str, _FencedSystem] = {}
-        self._outgoing: dict[Point, _Outgoing] = {}  # may include ended ones; see `outgoing`
-        self.switch(config, timeout, hold_down_until)
+        self._outgoing = _OutgoingClaims(store)
+        self.switch(config, timeout, hold_down_until)  # sets `_systems` and both times
         self._answered = dict.fromkeys(store.grants(), now)  # when each grant was last renewed
         self._promised = {  # until when each grant must be kept (E3)
             point: now + kept(grant.lease / 1000) for point, grant in store.grants().items()
         }
-        # By system: by when the promises end that were made before `_shorten` lowered their lease.
+        # By system: when the promises of a longer lease have ended. The store no longer shows them
+        # once `_shorten` has lowered that lease.
         self._shortened: dict[str, float] = {}
         self._histories: dict[tuple[Point, str], _History] = {}  # by data point and node
         self._waiting: dict[Point, dict[str, _Waiting]] = {}  # by data point, then claimant
@@ -185,92 +269,62 @@ class Voter:
         self._hold_down_until = hold_down_until
         self._drop_digests()
         self._timeout = timeout
-        # By system, for those in which this node is a voter:
-        self._claimants: dict[str, frozenset[str]] = {}
-        self._data: dict[str, frozenset[str]] = {}
-        self._voter_hashes: dict[str, bytes] = {}
-        self._leases: dict[str, int] = {}  # the longest that may be requested
-        for name, system in config.systems.items():
-            if config.id in system.voters:
-                self._claimants[name] = frozenset(config.servers_of(name))
-                self._data[name] = frozenset(system.data) - system.fenced  # the lease barrier
-                self._voter_hashes[name] = voters_hash(system.voters)
-                self._leases[name] = LeaseTerms.of(system).asked_for()
-        self._note_outgoing(config)
-
-    def _note_outgoing(self, config: Config) -> None:
-        """Remember the fenced claims that a new configuration ends.
-
-        Their release may be slow, and the holder's host is reset unless they are still renewed.
-        """
-        before = self._fenced_systems
-        self._fenced_systems = {
-            name: _FencedSystem(data, self._claimants[name], self._voter_hashes[name])
-            for name, data in self._data.items()
-            if config.systems[name].fence is not None
-        }
-        if before:
-            for point, grant in self._store.grants().items():
-                if _allows(before, point, grant.node):
-                    name, _ = point
-                    self._outgoing[point] = _Outgoing(grant.node, grant.number, before[name].voters)
-        self._outgoing = {
-            point: claim
-            for point, claim in self._outgoing.items()
-            if not _allows(self._fenced_systems, point, claim.node)
-        }
+        self._systems = _voted_systems(config)
+        self._outgoing.switch(self._systems)
 
     def outgoing(self, now: float) -> list[Point]:
         """Return the data points whose grants are renewed only until they are released (E13).
 
         Such a grant is never revived after it has expired, or after a restart of this voter.
         """
-        grants = self._store.grants()
+        self._drop_ended_outgoing(now)
+        return list(self._outgoing.claims)
 
-        def is_granted(point: Point, claim: _Outgoing) -> bool:
-            grant = grants.get(point)
-            return grant is not None and grant.node == claim.node and grant.number == claim.number
-
-        self._outgoing = {
-            point: claim
-            for point, claim in self._outgoing.items()
-            if is_granted(point, claim) and not self._has_expired(point, now)
-        }
-        return list(self._outgoing)
+    def _drop_ended_outgoing(self, now: float) -> None:
+        self._outgoing.drop_ended(lambda point: self._has_expired(point, now))
 
     def prolonged(
         self, sender: str, request: GrantRequest | GrantRenewal, now: float
     ) -> set[Numbered]:
         """Return the `outgoing` claims that a request may renew, whatever the configuration."""
-        if not self._outgoing or not self.outgoing(now):
+        if not self._outgoing.claims:
             return set()
-        name = request.system
-        grants = self._store.grants()
-        renewable = set()
-        for (system, datum), claim in self._outgoing.items():
-            if system != name or claim.node != sender:
-                continue
-            # E9 still applies. If this node no longer votes in the system, the former values count.
-            voters = self._voter_hashes.get(name, claim.voters)
-            longest_lease = max(grants[system, datum].lease, self._leases.get(name, 0))
-            if request.voters == voters and request.lease <= longest_lease:
-                renewable.add((datum, claim.number))
-        return renewable
+        self._drop_ended_outgoing(now)
+        return {
+            (datum, claim.number)
+            for (name, datum), claim in self._outgoing.claims.items()
+            if name == request.system
+            and claim.node == sender
+            and self._fits_outgoing(request, (name, datum), claim)
+        }
+
+    def _fits_outgoing(
+        self, request: GrantRequest | GrantRenewal, point: Point, claim: _Outgoing
+    ) -> bool:
+        """Return whether a request has the voter list and lease of an outgoing claim (E9)."""
+        granted_lease = self._store.grants()[point].lease
+        system = self._systems.get(request.system)
+        if system is None:  # this node no longer votes in it, so the former values count
+            return request.voters == claim.voters and request.lease <= granted_lease
+        longest_lease = max(granted_lease, system.longest_lease)
+        return request.voters == system.voters and request.lease <= longest_lease
 
     def _admits(self, sender: str, request: GrantRequest | GrantRenewal) -> bool:
         """Return whether the active configuration allows the sender to make this request."""
-        is_claimant = sender in self._claimants.get(request.system, ())
+        system = self._systems.get(request.system)
+        is_claimant = system is not None and sender in system.claimants
         return is_claimant and self.objection(request) is None
 
     def _is_grantable(self, point: Point) -> bool:
         """Return whether the active configuration lets this node grant a data point."""
         name, datum = point
-        return datum in self._data.get(name, ())
+        system = self._systems.get(name)
+        return system is not None and datum in system.data
 
     @property
     def systems(self) -> Iterable[str]:
         """The names of the systems for which this node is a voter."""
-        return self._data.keys()
+        return self._systems.keys()
 
     def granted(self) -> dict[Point, tuple[Grant, float]]:
         """Return the grant of each data point, with the time of its last renewal."""
@@ -309,12 +363,12 @@ class Voter:
         A longer lease is as unsafe as a different voter list: if this node lost its disk, its
         hold-down would cover only its own configured lease (E4).
         """
-        name = request.system
-        if name not in self._voter_hashes:
+        system = self._systems.get(request.system)
+        if system is None:
             return None
-        if request.voters != self._voter_hashes[name]:
+        if request.voters != system.voters:
             return "uses a different voter list"
-        if request.lease > self._leases[name]:
+        if request.lease > system.longest_lease:
             return f"requests a longer lease ({request.lease} ms)"
         return None
 
@@ -328,7 +382,7 @@ class Voter:
         reply = Reply()
         for datum, number in request.points:
             point = name, datum
-            is_configured = admitted and datum in self._data[name]
+            is_configured = admitted and datum in self._systems[name].data
             is_allowed = is_configured or (datum, number) in prolonged
             if is_allowed and point not in self._store.doubtful:
                 claim = PendingGrant(point, Grant(sender, number, request.lease), request.nonce)
@@ -390,9 +444,12 @@ class Voter:
         if key not in self._digests:
             self._digests[key] = self._digest(sender, name, renewal.lease)
         digest = self._digests[key]
-        if digest.hash != renewal.points or self._store.doubtful:
+        senders_hash = renewal.points
+        if digest.hash != senders_hash:
             return False
-        digest.renewed = now
+        if self._store.doubtful:
+            return False  # the sender then names its claims, and only the doubtful ones are skipped
+        digest.renewed = now  # this is the promise; `_shorten` relies on it being made first
         self._shorten(name, digest.longer, renewal.lease, now)
         return True
 
@@ -411,7 +468,11 @@ class Voter:
             self._promised[point] = max(until, self._promised[point])
 
     def _shorten(self, system: str, points: Iterable[Point], lease: int, now: float) -> None:
-        """Store a lower lease for the grants whose promises it would cover after a restart (E4)."""
+        """Store the lower lease of a renewal, for those of `points` for which that is safe (E4).
+
+        A restarted voter keeps each grant only for its stored lease. The lower lease is therefore
+        stored only once the earlier, longer promises end no later than this renewal's.
+        """
         until = now + kept(lease / 1000)
         covered = [point for point in points if self.expiry(point) <= until]
         if covered:
@@ -425,11 +486,11 @@ class Voter:
             name, datum = point
             if name != system or grant.node != node or grant.lease < lease:
                 continue
-            if datum not in self._data[name] or point in self._awarded:
+            if datum not in self._systems[name].data or point in self._awarded:
                 continue
             history = self._histories.get((point, node))
             # A grant of an earlier run has no history until its holder names the claim again.
-            if history is None or history.released < grant.number == history.seen:
+            if history is None or history.is_current(grant.number):
                 yield datum, grant.number
 
     def _drop_digests(self) -> None:
@@ -457,7 +518,7 @@ class Voter:
         for datum, number in points:
             point = system, datum
             grant = self._store.grants().get(point)
-            if grant is None and datum not in self._data.get(system, ()):
+            if grant is None and not self._is_grantable(point):
                 continue
             history = self._note_claim(point, sender, number)
             history.released = max(history.released, number)
@@ -505,7 +566,8 @@ class Voter:
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
         """Award those of `points` that are free to waiting claimants, and return the awards.
 
-        A request that cannot be granted is dropped; its claimant will repeat it.
+        A request that cannot be granted is dropped; its claimant will repeat it. Its sender, voter
+        list and lease were checked when it arrived, at most `timeout` ago, and not again here.
         """
         if self.abstains(now):
             self._waiting.clear()

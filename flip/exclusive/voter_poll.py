@@ -27,6 +27,9 @@ from flip.wire.messages import GRANT_POLLS, CanGrant, GrantPoll
 RETRY = 0.2  # seconds after which a silent voter is asked again
 VALID = 1.0  # seconds for which a majority's answers allow a release
 PATIENCE = 5.0  # seconds after which a poll is overdue
+# Seconds for which one voter's answer counts towards a majority: as long as its write may hang
+# without an alarm (10 s).
+_ANSWER_LIFETIME = STUCK
 
 
 @dataclass
@@ -44,11 +47,8 @@ class _Poll:
     wanted: bool = True
     overdue: bool = False
 
-    def silent(self, now: float, seconds: float = STUCK) -> list[str]:
-        """Return the voters that have not answered in the last `seconds`.
-
-        By default, an answer counts for as long as a voter's write may hang without an alarm.
-        """
+    def silent(self, now: float, seconds: float = _ANSWER_LIFETIME) -> list[str]:
+        """Return the voters that have not answered in the last `seconds`."""
         return [
             voter for voter in self.voters if now - self.answered.get(voter, -math.inf) >= seconds
         ]
@@ -56,6 +56,11 @@ class _Poll:
 
 class VoterPoll:
     """The polls of this node's exclusive systems.
+
+    `confirm` opens a poll, or replaces one whose voters have changed, together with its timers.
+    Silent voters are asked every `RETRY`. The poll closes when a majority has answered, and
+    `confirm` then returns True for `VALID`. Every `PATIENCE`, it is marked as overdue, or closed if
+    nobody has called `confirm` since the last time.
 
     :param boot: this run's boot ID, which keeps an answer to an earlier run from matching.
     :ivar observers: called with a system's name when a waiting handover must call `confirm` again.
@@ -102,13 +107,16 @@ class VoterPoll:
         self._timers.start(RETRY, self._ask, system)
         poll = self._polls[system]
         roster = self._roster
-        for voter in poll.silent(self._clock.seconds(), STUCK / 2):  # before an answer is too old
+        # Ask again well before an answer is too old.
+        for voter in poll.silent(self._clock.seconds(), _ANSWER_LIFETIME / 2):
             if voter not in roster:
                 continue
             if voter == roster.me or roster[voter].features & GRANT_POLLS:
                 self._transport.send(voter, GrantPoll(0, 0, poll.nonce, system))
             elif roster.present(voter) and not withholds_grants(roster[voter].record):
-                self._count(voter, system, poll.nonce)  # an older version cannot be asked
+                # An older version cannot be asked. It counts as an answer while it is running, and
+                # does not gossip that it is unable to grant.
+                self._count(voter, system, poll.nonce)
 
     def _answered(self, sender: str, answer: CanGrant) -> None:
         self._count(sender, answer.system, answer.nonce)
