@@ -42,14 +42,17 @@ def release(reactor: Any, state_dir: Path, id: str) -> None:
     reactor.addSystemEventTrigger("before", "shutdown", node.stopService)
     # Stopping the node releases the resources, and the reactor waits for that.
     reactor.callLater(0, reactor.stop)
-    reactor.callLater(0, reexec.accept_signals)  # hooks would inherit the blocked ones
+    # The restart has blocked some signals, which hooks must not inherit. `stop` only sets a flag,
+    # so this call still runs before the shutdown begins.
+    reactor.callLater(0, reexec.accept_signals)
     reactor.run()
 
 
 def rehearse_release(reactor: Any, id: str) -> None:
     """Start the node of `release` with nothing to release. The process must exit afterwards.
 
-    A defect that keeps every node from starting would defeat the restart and its fallback alike.
+    `flip.startup_check` calls this before a restart, while the running node can still refuse it. A
+    defect that keeps every node from starting would defeat the restart and this program alike.
     The lack of a temporary directory or a loopback address is no such defect.
     """
     with suppress(OSError, CannotListen), TemporaryDirectory() as directory:
@@ -58,6 +61,7 @@ def rehearse_release(reactor: Any, id: str) -> None:
 
 def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     """Build a node without systems and peers on an existing state directory."""
+    # Imported late, so that an error in a broken installation reaches the handler at the end.
     from flip.checks.probes import Probes
     from flip.config.loading import OWNERS_ONLY, from_document
     from flip.config.parsing.document import Document

@@ -203,6 +203,8 @@ class Cluster:
     def _spawn(self, id: str) -> NodeProcess:
         node = NodeProcess()
         directory = self.workspace.root / id
+        # `supervised` is twistd, but exits when its standard input closes. That is a pipe from this
+        # process, which is never written, so no node outlives the demo.
         # -P: do not import modules from the user's working directory.
         arguments = ["-P", "-m", "flip.demo.supervised"]
         arguments += ["-n", "--pidfile=", f"--rundir={directory}"]
@@ -240,6 +242,7 @@ class Cluster:
     def _could_not_listen(self, id: str, since: int) -> bool:
         """Return whether the node's log reports `CannotListen` after the byte offset `since`."""
         logged = self.workspace.log(id).read_bytes()[since:].decode(errors="replace")
+        # The message of each of flip's errors includes the docstring of its class.
         return (CannotListen.__doc__ or "").strip() in logged
 
 

@@ -50,11 +50,13 @@ GOSSIP_INTERVAL = CONFIGURATION["gossip_interval"] / 1000  # seconds
 # The partition outlasts every timeout, to show that no timer moves a resource. The longest are the
 # probe of a node that considers itself slow plus the wait until it loses quorum, and a state
 # exchange over TCP.
-LONGEST_PROBE = (1 + WORST) * PING_TIMEOUT  # seconds
-LONGEST_TIMEOUT = max(GOSSIP_INTERVAL + LONGEST_PROBE + PING_TIMEOUT, TIME_LIMIT)  # seconds
+LONGEST_PROBE = (1 + WORST) * PING_TIMEOUT  # seconds; `WORST` is the highest score of slowness
+_LONGEST_QUORUM_LOSS = GOSSIP_INTERVAL + LONGEST_PROBE + PING_TIMEOUT  # seconds
+_LONGEST_EXCHANGE = TIME_LIMIT  # seconds
+LONGEST_TIMEOUT = max(_LONGEST_QUORUM_LOSS, _LONGEST_EXCHANGE)  # seconds
 PARTITION_TIME = LONGEST_TIMEOUT + 2  # seconds
 
-# Display names for rows whose `name`, a value in the JSON output, is not shown as it is.
+# A row's `name` is part of the JSON output, and cannot change. People see these labels instead.
 LABELS = {"nobody can talk": "partitioned", "after the cut": "partition healed"}
 
 

@@ -68,7 +68,18 @@ def perform(display: DemoDisplay, *, keep: bool) -> DemoOutcome:
 
 
 class _Session:
-    """The runner of the reactor, which stops it only after the scenario has cleaned up."""
+    """The runner of the reactor, which stops it only after the scenario has cleaned up.
+
+    A run ends in one of three ways:
+
+    - The scenario ends by itself, and `_ended` stops the reactor.
+    - A signal arrives. `_stop` sets the exit status and cancels the scenario, which ends as above.
+    - A signal arrives before `_begin` has replaced Twisted's own handlers, which stop the reactor.
+      `_shut_down` then cancels the scenario, and makes the reactor wait for it. The signal is not
+      known, and counts as SIGINT.
+
+    Until `_conclude`, the outcome's status is not 0 only if the run was interrupted.
+    """
 
     def __init__(self, reactor: Any, display: DemoDisplay, keep: bool) -> None:
         self._reactor = reactor

@@ -1,4 +1,7 @@
-"""The command line of `ip_up` and `ip_down`."""
+"""The command line of `ip_up` and `ip_down`: ``ip_up ADDRESS CONFIG``.
+
+ADDRESS is the data point, and CONFIG is the system's `config` as JSON, which names the interface.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,8 @@ from importlib import import_module
 
 from flip.hooks.failure import HookError
 from flip.hooks.request import read_request
+
+_ARGUMENT_COUNT = 2  # the address and the config
 
 
 def main(event: str, arguments: list[str], platform: str = sys.platform) -> int:
@@ -33,9 +38,10 @@ def main(event: str, arguments: list[str], platform: str = sys.platform) -> int:
 
 def _never_up(arguments: list[str]) -> str | None:
     """Return why `ip_up` rejects these arguments and so cannot have added anything, or None."""
+    if len(arguments) != _ARGUMENT_COUNT:
+        return None  # this call is malformed, but a correct one may have added the address
     try:
         read_request(arguments)
     except HookError as failure:
-        # After a call with the wrong number of arguments, the address may still be present.
-        return str(failure) if len(arguments) == 2 else None
+        return str(failure)
     return None

@@ -43,19 +43,17 @@ def up(asked: request.Address, interface: str) -> list[str]:
     with _kernel() as kernel:
         link = _usable_link(kernel, interface)
         address = _address_on(asked, link)
-        if link.port and address.version == 6:
+        master_kind = link.port  # such as "bridge", if the interface is a port of one
+        if master_kind and address.version == 6:
             raise HookError(
-                f"{link.name} is a {link.port} port, where IPv6 addresses do not answer: set"
-                f" config.interface to the {link.port} device"
+                f"{link.name} is a {master_kind} port, where IPv6 addresses do not answer: set"
+                f" config.interface to the {master_kind} device"
             )
-        # A /32 comes first in the address list. Without its own label, programs that look up "the"
-        # address of the interface would get the VIP.
-        # `flip.kernel.addressing.sources` recognizes a VIP by this label.
-        label = "flip"[: room_for_label(address.interface)] if address.prefix == 32 else ""
-        result = kernel.change(AddAddress(address, label=label or None, marked=False), link)
+        # It is not marked as one of the provider's addresses, because `down` removes it.
+        result = kernel.change(AddAddress(address, label=_label(address), marked=False), link)
         if result.errno:
-            raise refusal(address, result)
-        table = kernel.around(link, address.ip)
+            raise refusal(address, result)  # an `AddressError`, which `_kernel` converts
+        table = kernel.around(link, address.ip)  # the interface, and every place of this IP
     return _announce_and_repeat(address, table) + _warn_of_copies(address, table)
 
 
@@ -78,6 +76,19 @@ def down(asked: request.Address, interface: str) -> list[str]:
                 raise refusal(address, result)
             raise HookError(f"{address} reappeared after removal: another process is adding it")
     return _warn_of_copies(address, table)
+
+
+def _label(address: Address) -> str | None:
+    """Return the label for a /32: "flip", cut to the room that the interface's name leaves.
+
+    A /32 comes first in the address list. Without its own label, programs that look up "the"
+    address of the interface would get the VIP. `flip.kernel.addressing.sources` recognizes a VIP
+    by this label.
+    """
+    if address.prefix != 32:
+        return None
+    room = room_for_label(address.interface)
+    return "flip"[:room] if room else None
 
 
 @contextmanager
@@ -159,11 +170,13 @@ def _announce(address: Address, table: Table) -> bool:
 
     :raises OSError: CAP_NET_RAW is missing, or the interface is missing or down.
     """
-    frames = list(announcement([address], table.links, AnnouncementKind, Gateways(time.monotonic)))
+    all_kinds = list(AnnouncementKind)
+    frames = list(announcement([address], table.links, all_kinds, Gateways(time.monotonic)))
     if frames and not handed_over(address):
         host = HostSockets()
         sock = host.packets()
         sock.settimeout(SENT_WITHIN)
+        # `host.cooked` opens a second socket, for which the kernel builds the link-layer header.
         sockets = FrameSockets(sock, host.cooked)
         try:
             for frame in frames:
