@@ -2,6 +2,14 @@
 
 A promise and an accepted proposal are durable before they are acknowledged.
 `docs/internals/consensus.md` lists the fault that each rule prevents.
+
+    request   its `number`                      its `document`
+    TELL      the sender's committed revision   that revision; empty if there is none
+    TELL      the revision that it wants        empty
+    PREPARE   the revision to be decided        empty
+    ACCEPT    the revision to be decided        the proposal
+
+A response has the acceptor's committed number as `in_force`.
 """
 
 from __future__ import annotations
@@ -76,7 +84,8 @@ class Acceptor:
         """Answer `RequestType.TELL`: adopt the sender's revision, or return a later one.
 
         Two different revisions share a number only after a forced reconfiguration on both sides of
-        a partition. The greater digest then wins on every node.
+        a partition. The greater digest then wins on every node: the loser adopts it when the
+        winner sends its own TELL, which it does to every peer that it sees has diverged.
         """
         state = self._acceptor_store.state
         number = question.number
@@ -110,12 +119,16 @@ class Acceptor:
             await self._acceptor_store.write(promised=ballot)
         if self._acceptor_store.state.number != state.number:  # committed during the write
             return self.reply(question, document=self._acceptor_store.state.document)
+        # `state` is from the moment of the promise, which must report what was accepted by then.
         return self.reply(
             question, promised=ballot, accepted=state.accepted, document=state.proposal
         )
 
     def _committed(self, question: ConsensusRequest) -> ConsensusResponse:
-        """Reply with the committed revision if the sender lacks it."""
+        """Reply with the committed revision if the request shows that the sender lacks it.
+
+        An ACCEPT for the committed number gets none; its sender learns it from its next PREPARE.
+        """
         state = self._acceptor_store.state
         # A request without a document asks for its number, so the sender has the one before.
         senders_number = question.number if question.document else question.number - 1
@@ -153,21 +166,22 @@ class Acceptor:
         """Store a committed revision, and reset the acceptor state for the next one."""
         state = self._acceptor_store.state
         same_file = self._revisions.same_file(state.document, document)
-        # All that still matters is whether this storage was a founder (`AcceptorSet.was_known`).
+        # The founders matter only before the first revision. Keep this node's entry, if it has one,
+        # as proof that its storage dates from then.
         own_entry = {id: disk for id, disk in state.founders.items() if disk == state.disk}
         written = self._acceptor_store.write(
             number=number,
             document=document,
-            former=state.former if same_file else state.document,
+            former=state.former if same_file else state.document,  # for `flip revert`
             promised=NO_BALLOT,
             accepted=None,
             proposal=b"",
-            base=self._revisions.base(state, document),
+            base=self._revisions.base(state, document),  # what a reload compares the file with
             founders=own_entry,
         )
         # If the write fails, a restarted node fetches the revision again.
         written.addErrback(log_write_failure)
-        self._acceptor_store.keep(number, document)
+        self._acceptor_store.keep(number, document)  # adds it to the history of revisions
         self._learnt(number, document)
 
 

@@ -25,21 +25,32 @@ _log = Logger()
 class AcceptorState(msgspec.Struct, frozen=True):
     """The content of the acceptor's state file.
 
+    Paxos:
+
     :ivar disk: the identity of this storage. A node that loses it counts as a different acceptor.
     :ivar number: the number of the committed revision, or 0 before the first one.
     :ivar document: the committed revision, encoded.
     :ivar former: the last revision with a different file, for `flip revert`.
-    :ivar own_file: written by earlier versions, which kept only a digest of the base.
-    :ivar base: the cluster-wide settings of this node's file when it last accepted that file, as
-        JSON; empty if they are unknown.
-    :ivar base_revision: the latest revision whose change is reflected in `base`.
-    :ivar reloaded: if `base` has followed the file without a reload, the settings that the node had
-        loaded until then, as JSON; otherwise empty.
     :ivar promised: the highest ballot promised for the next revision.
     :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
-    :ivar founders: before the first revision, the storage identity of each node that ran the file
-        with the fingerprint `founded`; see `flip.consensus.bootstrap`. Afterwards, only this node.
-    :ivar precedence: before the first revision, the lowest `config_version` that the node uses.
+
+    Reloads. A reload commits only the differences between the node's file and its *base*: the last
+    version of that file whose edits the cluster is known to have.
+
+    :ivar base: the cluster-wide settings of that version, as JSON; empty if they are unknown.
+    :ivar base_revision: the latest revision whose change is reflected in `base`.
+    :ivar own_file: written by earlier versions, which kept only a digest of the base.
+    :ivar reloaded: usually empty. If the file is edited to say what the cluster already runs, it
+        becomes the base without a reload. This then has the settings that were last loaded, as
+        JSON, so that the next reload can tell whether the cluster has undone that edit since.
+
+    Before the first revision; see `flip.consensus.bootstrap`:
+
+    :ivar founders: the storage identity of each node, if all have run one file together. After the
+        first revision, only this node's entry remains.
+    :ivar founded: the fingerprint of that file.
+    :ivar precedence: the lowest `config_version` that the node uses. A reload that cannot be
+        committed applies to this node alone, and sets this so that its file outranks the peers'.
     """
 
     disk: str
@@ -60,6 +71,10 @@ class AcceptorState(msgspec.Struct, frozen=True):
 
 class AcceptorStore:
     """Holds a node's `AcceptorState` and writes changes to disk.
+
+    One write runs at a time, and the next serves all callers that have come meanwhile. Each has its
+    own Deferred, so a timeout affects no other. `keep` and `in_thread` are public because the other
+    parts of the consensus use them too.
 
     :param save: replaces the file, and blocks until the new content is durable.
     :param in_thread: runs disk I/O and other slow work in a thread.

@@ -1,4 +1,15 @@
-"""Builds a node's active configuration from the committed revision and its own file."""
+"""Builds a node's active configuration from the committed revision and its own file.
+
+start               at startup: reads the file, and calls
+  stored            to read the consensus state from the state directory
+  starting          to choose between the file, its previous version and the revision
+read                later: reads the file, and calls `build` or `resolve`
+
+configure           settings -> `Config`; only validates
+committed           revision and node-local settings -> `Config`
+resolve             `Config` -> `ActiveConfig`, without a revision; all programs must exist
+build               revision and file -> `ActiveConfig`; missing programs are only noted
+"""
 
 from __future__ import annotations
 
@@ -36,7 +47,8 @@ class ActiveConfig(NamedTuple):
     """A configuration, resolved for this host.
 
     :ivar file: the node's own file; only the node-local settings if the rest is invalid.
-    :ivar shared: the cluster-wide settings that `config` was built from.
+    :ivar shared: the cluster-wide settings of the revision, or else of the file that the node runs.
+        `config` may have only a part of them, while servers join or leave or this one is removed.
     :ivar notified: the notify programs; see `find_notified`.
     :ivar invalid: the error that made the node ignore the file's cluster-wide settings at startup.
     :ivar missing: by system, the programs of a revision that this host cannot run.
@@ -65,7 +77,9 @@ def configure(host: HostAccess, settings: Values, id: str | None = None) -> Conf
     servers = settings.get("servers")
     if isinstance(servers, dict) and id not in servers:
         id = next(iter(servers), id)
-    return host.configure(Document(dict(settings), (), OWNERS_ONLY), id)
+    # The settings come from no file, so there are no syntax errors or permissions to complain of.
+    document = Document(dict(settings), faults=(), mode=OWNERS_ONLY)
+    return host.configure(document, id)
 
 
 def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Config:
@@ -76,12 +90,15 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
     settings: Values = revision.settings(id, file)
     if revision.includes(id):
         settings = renumbered(settings, id, file, host.has_address)
-    if id in revision.wanted and id not in revision.members:
+    is_joining = id in revision.wanted and id not in revision.members  # listed, but not yet added
+    if is_joining:
         # The members ignore this node until it has joined. With a witness it would have a quorum of
         # its own, vote them down and take their resources.
         settings = {name: value for name, value in settings.items() if name != "witness"}
     config = replace(configure(host, settings, id), failbacks=revision.failbacks)
-    return with_revision(config, revision.number, revision.homes, revision.fenced)
+    default_owners = revision.homes
+    blocked_data_points = revision.fenced  # until the leases under their former names have ended
+    return with_revision(config, revision.number, default_owners, blocked_data_points)
 
 
 def renumbered(
@@ -95,7 +112,9 @@ def renumbered(
     written = file.get("servers", {})
     file_ip = written.get(me, {}).get("ip")
     committed_ip = committed_servers[me]["ip"]
-    if "bind" in file or file_ip in (None, committed_ip):
+    if "bind" in file:  # the node listens there, so this host need not have its server's address
+        return settings
+    if file_ip in (None, committed_ip):
         return settings
     if has_address(committed_ip) or not has_address(file_ip):
         return settings
@@ -167,16 +186,20 @@ def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> V
         )
         raise ConfigError(host.path, (Problem("id", message),))
     file_keys = configure(host, file, id).keys
-    # A key that the stored revision does not know may be the cluster's newer one, so it goes first.
-    is_known_key = file_keys[0] in (*revision.keys, *revision.revoked)
-    keys = revision.keys if is_known_key else [*file_keys, *revision.keys]
+    keys = revision.keys  # the first one encrypts
+    if file_keys[0] not in (*revision.keys, *revision.revoked):
+        keys = [*file_keys, *keys]  # the cluster may have changed to this key since the removal
     servers = {**revision.wanted, **file["servers"]}
     # It gets no witness, for the same reason as a joining node in `committed`.
     node_local = {name: value for name, value in local(file).items() if name != "witness"}
     return node_local | {
         "key": [*dict.fromkeys(keys)],
-        "servers": {id: {name: server[name] for name in WHERE} for id, server in servers.items()},
+        "servers": {server_id: _address(server) for server_id, server in servers.items()},
     }
+
+
+def _address(server: Values) -> dict[str, Any]:
+    return {name: server[name] for name in WHERE}
 
 
 def read(path: str, id: str | None, revision: Revision | None = None) -> ActiveConfig:
@@ -203,6 +226,7 @@ def start(
     """
     host = LocalHost(path)
     document = host.read()
+    # This finds the node's ID and paths even in an invalid file, which a revision may replace.
     located = locate(path, document, id)
     if located is None:
         config = host.configure(document, id)  # raises the detailed report
@@ -264,7 +288,8 @@ def starting(host: HostAccess, document: Document, id: str, state: AcceptorState
         host.configure(document, id)
     except ConfigError as error:
         # The revision replaces the cluster-wide settings, so only node-local ones are fatal.
-        # The key file is exempt, because the revision has the keys.
+        # The key file is exempt, because the revision has the keys. `faults` has only the errors
+        # found in reading the file; `build` validates the node-local values, and raises for those.
         faulty_settings = {fault.path[0] for fault in document.faults} - {"key_file"}
         if not revision.includes(id) or not faulty_settings.isdisjoint(OWN):
             raise
@@ -280,6 +305,8 @@ def _first_start(
         return resolve(host, config, file, file)
     except ConfigError as error:
         *others, last = error.problems
+        # Without a base, the node is new or has lost its state, and may have missed revisions. The
+        # advice is given once, at the end of the report.
         may_be_behind_peers = not state.base and len(config.servers) != 1
         if not (may_be_behind_peers and last.place.startswith("cluster.")):
             raise
@@ -289,7 +316,7 @@ def _first_start(
 
 
 def with_precedence(loaded: ActiveConfig, precedence: int) -> ActiveConfig:
-    """Raise the `config_version` of a node's own file; see `AcceptorState.precedence`."""
+    """Raise the `config_version` to `precedence`, with which a local reload outranks the peers."""
     if precedence <= loaded.config.config_version:
         return loaded
     return loaded._replace(config=replace(loaded.config, config_version=precedence))
@@ -304,7 +331,9 @@ def _holding_back(host: HostAccess, loaded: ActiveConfig, base: bytes) -> Active
     :param base: the previous file's cluster-wide settings, as JSON; empty if unknown.
     """
     previous = msgspec.json.decode(base) if base else {}
-    if "cluster" not in previous or loaded.config.joining or equivalent(previous, loaded.shared):
+    # The minimal file with which a node joins has no "cluster" setting, and nothing to hold back.
+    both_are_complete = "cluster" in previous and not loaded.config.joining
+    if not both_are_complete or equivalent(previous, loaded.shared):
         return loaded
     old = layout(previous).servers
     new = loaded.config.servers

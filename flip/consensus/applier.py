@@ -20,7 +20,7 @@ from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType,
 from flip.wire.seal import stretch
 
 REMOVED = Alarm(AlarmCode.NODE_REMOVED, "this node was removed from the cluster")
-RECOGNIZED = 7  # recently revoked keys to recognize, besides the first, which files may still have
+RECOGNIZED = 7  # the number of recently revoked keys whose users are told that they are revoked
 
 AskEach = Callable[[list[str], ConsensusRequest], Awaitable[dict[str, ConsensusResponse]]]
 
@@ -41,13 +41,16 @@ class Configurable(Protocol):
         """Return the reasons why this host cannot run a revision."""
 
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
-        """Return what this host could not serve under a revision, and the effect on it.
+        """Answer a peer that reviews a revision before proposing it.
+
+        :returns: the systems that this host could not serve under it, for older reviewers, and the
+            detailed forecast of its effect on this host.
 
         :raises ConfigError: it cannot be used here.
         """
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
-        """Return the reasons why the voters of exclusive systems must not change yet."""
+        """Return why the voters of exclusive systems must not change yet; empty if they may."""
 
     async def follow(self, revision: Revision) -> None:
         """Apply a revision.
@@ -85,7 +88,9 @@ class RevisionApplier:
         self._host = host
         self._acceptor_set = acceptor_set
         self._ask_each = ask_each
-        self._applied = acceptor_store.state.document  # the revision with which the node started
+        # The revision that needs no more work. One that removes this node never gets here, so each
+        # `catch_up` handles it again.
+        self._applied = acceptor_store.state.document
         self._removed = False
         self._locked_out = False
         self._running = False  # `_follow` is running or waiting for the lock
@@ -126,7 +131,8 @@ class RevisionApplier:
     async def blockers(self, wanted: Revision) -> tuple[str, ...]:
         """Return the reasons why a revision has to wait.
 
-        A forced reconfiguration never waits, because its lease voters hold down for long enough.
+        The lease voters must not change while earlier grants may be valid. A forced reconfiguration
+        need not wait for that, because the voters grant nothing for one lease after it.
         """
         is_forced = wanted.number > self._acceptor_store.state.number + 1  # its number jumps
         if is_forced:
@@ -141,10 +147,7 @@ class RevisionApplier:
                 revision = decode(document)
                 self._admit(revision)
                 if not revision.includes(self._acceptor_set.me):
-                    self._retire(removed=True)
-                    # `_applied` stays as it is, so each `catch_up` repeats this until it succeeds.
-                    if self.alarm != REMOVED and await self._pass_on(revision):
-                        self.raise_alarm(REMOVED)
+                    await self._leave(revision)
                     return
                 try:
                     await self._host.follow(revision)
@@ -162,19 +165,28 @@ class RevisionApplier:
         finally:
             self._running = False
 
+    async def _leave(self, revision: Revision) -> None:
+        """Release everything, and report this node's removal once a majority has the revision."""
+        self._retire(removed=True)
+        already_reported = self.alarm == REMOVED
+        if not already_reported and await self._pass_on(revision):
+            self.raise_alarm(REMOVED)
+
     def _admit(self, revision: Revision) -> None:
-        """Tell the gossip layer which servers and revoked keys to recognize under a revision."""
-        addresses = {
+        """Tell the gossip layer which servers and revoked keys to recognize under a revision.
+
+        `wanted` are the servers in its file. `leaving` members are no longer in it, `left` ones
+        have been removed, and `lost` ones were excluded by a forced reconfiguration.
+        """
+        wanted_addresses = {
             id: (server["ip"], int(server["port"])) for id, server in revision.wanted.items()
         }
-        revoked = dict.fromkeys((*revision.revoked[:1], *revision.revoked[-RECOGNIZED:]))
-        removed = {*revision.left, *revision.lost} - revision.members.keys()
-        self._membership.refusals.removed = removed | revision.leaving.keys()
-        self._membership.admit(
-            sorted({*revision.wanted, *revision.left, *revision.lost}),
-            revision.lost | addresses,
-            [stretch(key) for key in revoked if key not in revision.keys],
-        )
+        former_members = {*revision.left, *revision.lost} - revision.members.keys()
+        self._membership.refusals.removed = former_members | revision.leaving.keys()
+        # Guests may exchange revisions with this node, to join or to learn of their removal.
+        guests = sorted({*revision.wanted, *revision.left, *revision.lost})
+        guest_addresses = revision.lost | wanted_addresses
+        self._membership.admit(guests, guest_addresses, _recognized_keys(revision))
 
     async def _pass_on(self, revision: Revision) -> bool:
         """Send the revision that removes this node to the members.
@@ -196,3 +208,10 @@ class RevisionApplier:
         if retired != self.retired:
             self.retired = retired
             self._host.retire(retired=retired)
+
+
+def _recognized_keys(revision: Revision) -> list[bytes]:
+    """Return the revoked keys to recognize: the first, which files may have, and the latest."""
+    oldest = revision.revoked[:1]
+    latest = revision.revoked[-RECOGNIZED:]
+    return [stretch(key) for key in dict.fromkeys((*oldest, *latest)) if key not in revision.keys]

@@ -16,7 +16,7 @@ from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import differences
 from flip.config.changes.withdrawn import given_up
 from flip.consensus.acceptor_store import AcceptorState
-from flip.consensus.revision import REMEMBERED, Values, decode, digest, file_digest
+from flip.consensus.revision import REMEMBERED, Revision, Values, decode, digest, file_digest
 from flip.log import few
 
 LISTED = 10  # changes in a report
@@ -33,7 +33,8 @@ def has_diverged(replaced: bytes, document: bytes) -> bool:
     lists_all_ancestors = len(ancestors) < REMEMBERED
     if lists_all_ancestors:
         return True
-    # If the list reaches back to a common ancestor, it would have included `replaced` too.
+    # If the list reaches back to a common ancestor, it would have included `replaced` too. For
+    # example, a list of the revisions 50 to 149 that has the other's 60 but not its 70 proves it.
     return not {*ancestors}.isdisjoint(decode(replaced).earlier)
 
 
@@ -56,12 +57,14 @@ def base_of(state: AcceptorState) -> Values | None:
 def reflected(state: AcceptorState, file: Values) -> int:
     """Return the `AcceptorState.base_revision` for a file that replaces the base.
 
-    A file that arrives late is no more recent than the changes that it contains.
+    That is the latest revision of which the file is known to be aware. Say that revision 5 changes
+    a value from A to B, and revision 6 back to A. If the file with B reaches this node only now, it
+    reflects 5 and not 6, so a reload can tell that the cluster has given up B since.
     """
     base = base_of(state)
     if not state.number or base is None or "cluster" not in base:
         return state.number
-    withdrawn = decode(state.document).withdrawn
+    withdrawn = decode(state.document).withdrawn  # the revision that last gave up each value
     # The revisions in which the cluster gave up the values that the file gives up as well.
     contained = [withdrawn.get(value, 0) for value in given_up(base, file)]
     return max([state.base_revision, *contained])
@@ -78,7 +81,8 @@ def carried_over(state: AcceptorState, document: bytes) -> bytes:
 
     A base implies that the cluster has committed its edits. That is not true of the file with which
     a node started after losing its state, nor of edits that a divergence has discarded.
-    The result is then empty.
+    The result is then empty. `state` must be from before `document` is stored, which clears its
+    `proposal` and `founders`.
     """
     if state.number and not has_diverged(state.document, document):
         return state.base
@@ -86,17 +90,27 @@ def carried_over(state: AcceptorState, document: bytes) -> bytes:
     if base is None:
         return b""
     revision = decode(document)
-    if state.number:  # the revisions have diverged
-        return state.base if file_digest(base) in revision.files else b""
+    if state.number:  # the revisions have diverged; the winner must have had this very file
+        is_valid = file_digest(base) in revision.files
+    else:
+        is_valid = _survives_first_revision(state, base, revision)
+    return state.base if is_valid else b""
+
+
+def _survives_first_revision(state: AcceptorState, base: Values, revision: Revision) -> bool:
+    """Return whether a node without a revision has voted for its base, or run it as a founder.
+
+    Nodes may spell the same settings differently, which only `equivalent` sees through. A revision
+    has only the digests of earlier files.
+    """
     if "cluster" not in base:
-        return b""
-    # This is the node's first revision. The base stays if it voted for it, or ran it as a founder.
-    voted = state.proposal and equivalent(base, decode(state.proposal).file)
+        return False
+    if state.proposal and equivalent(base, decode(state.proposal).file):
+        return True
+    if not state.founders:
+        return False
     # A founder may have been away when a majority committed the first revision.
-    ran = state.founders and (
-        file_digest(base) in revision.files or equivalent(base, revision.file)
-    )
-    return state.base if voted or ran else b""
+    return file_digest(base) in revision.files or equivalent(base, revision.file)
 
 
 def legacy_base(state: AcceptorState, file: Values) -> Values | None:

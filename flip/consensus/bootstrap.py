@@ -1,15 +1,28 @@
 """The first revision: the configuration that the nodes already run.
 
-The *founders* of a cluster are the nodes that have all run the same file together. A majority of
-them may commit the first revision; without founders, it takes every node. Otherwise two halves, or
-nodes that have lost their state, could start a second history.
+The *founders* of a cluster are the nodes that have all run the same file together. Who commits the
+first revision is restricted, or two halves, or nodes that have lost their state, could start a
+second history. `first_revision` chooses its members, and `first_acceptors` the votes:
+
+    who answers                          members                   votes needed
+    a majority of the founders           all founders              a majority
+    otherwise, all servers that are not
+    confirmed down, and they are
+      a majority                         those that answer         all of them
+      a minority                         all servers               all that answer
+
+In any other case there is no first revision. The error tells the caller whether it may reload its
+file on this node alone: `NoFirstRevision` permits that. `NoMajority` does not, because the other
+founders could commit a revision that would override the reload.
 
 Until a change needs that revision, the record of the founders is all that a node stores: older
 releases ignore it, and nothing that runs changes.
 
 A node's *disk* is the identity of its state directory. In its response, `running` is the
-fingerprint of its active file, and `pending` that of an edited file that it has restarted with. A
-gossiped record has `revision` 0 if its node's version has no revisions.
+fingerprint of its active file, `pending` that of an edited file that it has restarted with,
+`in_force` the number of its committed revision, and `founded` whether it knows the founders. (The
+stored `founded` is instead the fingerprint of their file.) A gossiped record has `revision` 0 if
+its node's version has no revisions.
 """
 
 from __future__ import annotations
@@ -41,6 +54,9 @@ PING_CHECKS = 20  # times that `diagnose` looks for an ack
 PING_PAUSE = 0.05  # seconds between them
 
 RETRY = 4  # ticks after which a peer that was silent or ran a different file is asked again
+
+_UNKNOWN_DISK = ""  # matches no storage, so that member has no vote until it reports its disk
+_NO_REVISION = b""  # what precedes the first one
 
 Poll = Callable[[Iterable[str]], Awaitable[Mapping[str, ConsensusResponse]]]
 
@@ -89,7 +105,10 @@ class Founders:
 
     @property
     def has_outdated(self) -> bool:
-        """True if the file has changed since the founding, and an absent founder may lack it."""
+        """True if the file has changed since the founding, and an absent founder may lack it.
+
+        The caller then commits the file, so this also requires a majority of them to be present.
+        """
         disks = self.disks
         founding_file = self._acceptor_store.state.founded
         present = sum(map(self._roster.present, disks))
@@ -102,13 +121,20 @@ class Founders:
         if self._ticks % RETRY or self._acceptor_store.state.number or self._asking:
             return
         if all(map(self._roster.present, self._roster.others)):
-            running = self._own().running
-            for id, (_, answer) in self._sightings.items():
-                # An older version reports no file, so asking it again would not help.
-                if answer is None or answer.running not in ("", running):
-                    del self._sightings[id]  # which makes it due
-                    break
+            # A founding needs every server, so it is enough to retry one obstacle at a time.
+            obstacle = self._first_obstacle()
+            if obstacle is not None:
+                del self._sightings[obstacle]  # which makes it due
         self._survey()
+
+    def _first_obstacle(self) -> str | None:
+        """Return a peer that was silent or ran a different file when it was asked."""
+        running = self._own().running
+        for id, (_, answer) in self._sightings.items():
+            # An older version reports no file, so asking it again would not help.
+            if answer is None or answer.running not in ("", running):
+                return id
+        return None
 
     def heard(self, id: str) -> None:
         """Ask a peer whose record has changed, if it has restarted or changed its file."""
@@ -147,7 +173,8 @@ class Founders:
         assert record is not None
         answer = (await self._poll([id])).get(id) if record.revision else None
         if record.revision == 0 or (answer is not None and self._deviates(record, answer)):
-            # The nodes are changed file by file, which a majority must not override.
+            # The operator edits each node's file separately. Without founders, a majority can no
+            # longer commit its own file, which would discard the edit on this peer.
             self._store(founders={}, founded="")
         self._sightings[id] = _Sighting(_run_and_file(record), answer)
 
@@ -182,7 +209,8 @@ class Founders:
             ):
                 return
             disks[id] = answer.disk
-        # All run one file, so it no longer has to outrank any other.
+        # A local reload raises the `config_version` to `precedence`, to outrank the peers' files.
+        # All run one file now, so that ends.
         self._store(founders=disks, founded=own_answer.running, precedence=0)
 
     def _store(self, **fields: object) -> None:
@@ -227,22 +255,37 @@ async def first_revision(
         asked = reached_founders
         revision = first(file, founders)
     else:
-        # A node that has lost its state knows no founders. If it reaches only a minority of them,
-        # it must get the same error as they would.
-        reporting = sum(answer.founded for answer in answers.values())
-        founded = bool(founders) or 0 < reporting < majority(len(servers))
-        await _require_all(membership, file, disks, clock, founded=founded)
+        majority_suffices = bool(founders) or _reaches_founding_minority(answers, len(servers))
+        await _require_all(membership, file, disks, clock, majority_suffices=majority_suffices)
         asked = [*disks]
-        members = disks
-        if len(asked) < majority(len(servers)):  # the others are confirmed down, and stay members
-            members = {id: founders.get(id, "") for id in servers} | disks
-        revision = first(file, members)
+        revision = first(file, _members_without_founders(servers, disks, founders))
     question = new_request(RequestType.EXAMINE, number=1, document=encode(revision))
     answers = await paxos.ask_each(asked, question)
     if paxos.committed:
         return None
     _require_no_complaints(answers)
     return revision
+
+
+def _reaches_founding_minority(answers: Mapping[str, ConsensusResponse], servers: int) -> bool:
+    """Return whether some of the nodes that answer know the founders, but no majority does.
+
+    A node that has lost its state knows no founders, and must then get the same error as they
+    would. If it reaches a majority, a local reload is allowed: they see its file outrank theirs,
+    and discard the founders (`Founders._deviates`).
+    """
+    knowing_founders = sum(answer.founded for answer in answers.values())
+    return 0 < knowing_founders < majority(servers)
+
+
+def _members_without_founders(
+    servers: list[str], answered: Mapping[str, str], founders: Mapping[str, str]
+) -> Mapping[str, str]:
+    """Return the disks of the members, given that all servers but `answered` are confirmed down."""
+    if len(answered) >= majority(len(servers)):
+        return answered
+    last_known = {id: founders.get(id, _UNKNOWN_DISK) for id in servers}
+    return {**last_known, **answered}
 
 
 def _require_revisions(roster: Roster) -> None:
@@ -268,11 +311,13 @@ def first_acceptors(
         them, all the others decide.
     """
     members = revision.members
-    needed = majority(len(revision.members))
-    left = {id: disk for id, disk in members.items() if id not in confirmed}
-    if len(left) < needed:
-        return Members(left, needed=len(left), base=b"")
-    return Members(members, needed=needed if members == founders else len(members), base=b"")
+    remaining = {id: disk for id, disk in members.items() if id not in confirmed}
+    # These are the rows of the table in the module's docstring: the last, the first, the second.
+    if len(remaining) < majority(len(members)):
+        return Members(remaining, needed=len(remaining), base=_NO_REVISION)
+    if members == founders:
+        return Members(members, needed=majority(len(members)), base=_NO_REVISION)
+    return Members(members, needed=len(members), base=_NO_REVISION)
 
 
 async def _require_all(
@@ -281,11 +326,15 @@ async def _require_all(
     answered: Mapping[str, str],
     clock: IReactorTime | None,
     *,
-    founded: bool,
+    majority_suffices: bool,
 ) -> None:
     """Raise an error unless every server has answered, or is excused as confirmed down.
 
-    :param founded: the cluster has founders, so a majority of them would have been enough.
+    Nobody is excused if there are exclusive systems, whose lease voters are among the servers.
+
+    :param majority_suffices: the cluster has founders, so a majority of them would have done.
+    :raises NoMajority: the other founders could commit a first revision without this node.
+    :raises NoFirstRevision: they could not, so the caller may reload its file locally.
     """
     roster = membership.roster
     exclusive = any(system.exclusive for system in layout(file).systems.values())
@@ -298,16 +347,14 @@ async def _require_all(
     blocked = {} if clock is None else await diagnose(membership, clock, missing)
     reasons = [f"{id}: {reason}" for id, reason in blocked.items()]
     if absent := ", ".join(id for id in missing if id not in blocked):
-        needed = "a majority" if founded else "every node"
+        needed = "a majority" if majority_suffices else "every node"
         reasons.append(
             f"{absent}: unreachable, and the first revision needs {needed}. Remove a node that is"
             " permanently off from all files, and restart; without exclusive systems, 'flip"
             " confirm-down' is enough"
         )
-    # `NoFirstRevision` permits a local reload, which a revision of the others would override.
-    others_could_commit = founded and len({*roster.others} - roster.confirmed) >= majority(
-        len(roster)
-    )
+    possibly_alive = {*roster.others} - roster.confirmed
+    others_could_commit = majority_suffices and len(possibly_alive) >= majority(len(roster))
     error = NoMajority if others_could_commit else NoFirstRevision
     raise error("; ".join(reasons))
 
@@ -325,8 +372,10 @@ async def diagnose(
     def answering() -> list[str]:
         return [id for id in silent if acks.get(id, -math.inf) >= since]
 
+    # Once no node is awaited, the remaining rounds do nothing and take no time.
     for _ in range(PING_CHECKS):
-        if waiting := sorted(firewalled(membership, silent).keys() - answering()):
+        believed_reachable = firewalled(membership, silent).keys()
+        if waiting := sorted(believed_reachable - answering()):
             membership.detector.probe_soon(waiting)
             await deferLater(clock, PING_PAUSE)
     return firewalled(membership, answering())

@@ -1,4 +1,12 @@
-"""Sends the committed revision to nodes that may lack it, and detects a revoked key."""
+"""Sends the committed revision to nodes that may lack it, and detects a revoked key.
+
+In an *exchange*, both nodes end up with the later of their revisions. The request also names the
+sender's storage, which is how the cluster learns of a new node, or of one that has lost its state.
+
+If a peer reports that this node's key is revoked, the node is *locked out*: it holds nothing, and
+asks that peer on every tick. Any other outcome, even silence, ends the lockout, because only a peer
+that is alive can be serving instead.
+"""
 
 from __future__ import annotations
 
@@ -63,15 +71,16 @@ class RevisionCatchUp:
         if self._rejections and self._has_peers():
             self._rejections = 0
         if self._revoked_by is not None:
-            self._exchange([self._revoked_by])
+            self._exchange_with_one_of([self._revoked_by])
         elif revision is None:
             self._look_for_revision()
         elif self._membership.has_quorum and self._has_vote(revision):
             self._offer(revision)
         else:  # this node may be the one that is behind, or must report its new storage
-            self._exchange(self._membership.roster.others)
+            self._exchange_with_one_of(self._membership.roster.others)
 
     def _has_vote(self, revision: Revision) -> bool:
+        """Return whether this node is a member, and still has the storage with which it voted."""
         return revision.members.get(self._acceptor_set.me) == self._acceptor_store.state.disk
 
     def _look_for_revision(self) -> None:
@@ -85,17 +94,21 @@ class RevisionCatchUp:
         is_power_of_two = self._alone.bit_count() == 1
         is_periodic_retry = self._alone % RETRY_TICKS == RETRY_TICKS - 1
         if is_power_of_two or is_periodic_retry:
-            self._exchange(self._membership.roster.others)
+            self._exchange_with_one_of(self._membership.roster.others)
 
     def _offer(self, revision: Revision) -> None:
         """Contact one member that lacks the revision, and one server that is not a member."""
-        servers = [*revision.wanted, *revision.leaving]
-        self._exchange([*self._acceptor_set.behind(servers), *self._acceptor_set.diverged()])
+        servers = [*revision.wanted, *revision.leaving]  # those in the file, or just taken from it
+        # Those that run a different revision number, or the same with a different digest.
+        self._exchange_with_one_of(
+            [*self._acceptor_set.behind(servers), *self._acceptor_set.diverged()]
+        )
         # A node outside the membership may have continued as a cluster of its own.
         outside = [*revision.wanted]
-        if self._ticks % RETRY_TICKS == 1:  # less often, because they are probably gone
+        # Those that a forced reconfiguration has excluded are probably gone, so ask them seldom.
+        if self._ticks % RETRY_TICKS == 1:
             outside.extend(revision.lost)
-        self._exchange([id for id in outside if id not in self._membership.roster])
+        self._exchange_with_one_of([id for id in outside if id not in self._membership.roster])
 
     def _ask_silent_servers(self) -> None:
         """Request a revision from the servers whose records have not arrived, in turn.
@@ -110,7 +123,7 @@ class RevisionCatchUp:
         due = [id for id, tick in self._due.items() if tick <= self._ticks]
         for id in sorted(due, key=self._due.__getitem__)[:PEERS_PER_TICK]:
             self._due[id] = self._ticks + RETRY_TICKS
-            self._exchange([id])
+            self._exchange_with_one_of([id])
 
     def _has_peers(self) -> bool:
         """Return whether this node has quorum and has heard from a peer, not only a witness."""
@@ -118,7 +131,7 @@ class RevisionCatchUp:
         heard = any(roster[id].record is not None for id in roster.others)
         return heard and self._membership.has_quorum
 
-    def _exchange(self, ids: Sequence[str]) -> None:
+    def _exchange_with_one_of(self, ids: Sequence[str]) -> None:
         """Exchange committed revisions with a random one of these nodes."""
         if ids:
             state = self._acceptor_store.state
@@ -140,7 +153,6 @@ class RevisionCatchUp:
         """Handle a failed exchange, which may show that the peer does not accept this node."""
         ignore_no_response(failure)
         me = self._acceptor_set.me
-        roster = self._membership.roster
         action = f"Run 'flip invite {me}' there, then 'flip join' here"
         if failure.check(OwnKeyRevoked):
             # With a witness this node would otherwise take over from a peer that is alive.
@@ -150,6 +162,14 @@ class RevisionCatchUp:
             self._applier.raise_alarm(Alarm(AlarmCode.KEY_REVOKED, message, action=action))
             return
         self._resume(peer)
+        self._count_rejection(failure, peer)
+
+    def _count_rejection(self, failure: Failure, peer: str) -> None:
+        """Ask a peer whether it refuses this node, if connections are closed while it is alone.
+
+        The count covers all peers, because a wrong key or ID makes each of them close it.
+        """
+        roster = self._membership.roster
         never_heard = peer in roster and roster[peer].record is None
         if failure.check(SyncFailed) and never_heard and not self._has_peers():
             self._rejections += 1

@@ -2,7 +2,13 @@
 
 Such a member could never activate the configuration, so no option overrides the refusal. A
 `Generation` stands for the releases that support the same settings; a peer's feature bits show
-which one it runs.
+which one it runs. Oldest first:
+
+    generation     evidence
+    FIRST          a record, and none of the following
+    RESTARTS       its record supports restarts, or its response names the file that it runs
+    SERVICES       the feature bit `SERVICES`
+    ROLE_ANSWERS   that bit, and the bit `ROLE_ANSWERS`
 """
 
 from __future__ import annotations
@@ -47,7 +53,7 @@ def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Gene
 def older_members(
     roster: Roster, than: Generation = Generation.RESTARTS, answers: Answers = NO_ANSWERS
 ) -> list[str]:
-    """Return the peers that last ran a release before a generation."""
+    """Return the peers that last ran a release before `than`; by default, those of `FIRST`."""
     return [id for id, generation in generations(roster, answers).items() if generation < than]
 
 
@@ -62,7 +68,8 @@ def refusals(
 
     A member that is down counts, because it will return, unless the change removes it.
 
-    :param current: the peers that are known to support every setting.
+    :param before: the cluster-wide settings before the change, and `after` those after it.
+    :param current: the IDs of peers to exempt, whatever their generation appears to be.
     """
     if not older_members(roster, than=max(Generation), answers=answers):
         return  # all peers run the newest generation

@@ -39,7 +39,7 @@ _log = Logger()
 class Outcome(enum.Enum):
     """The outcome of a proposal."""
 
-    DECIDED = "decided"
+    DECIDED = "decided"  # it was committed, or there was nothing to change
     UNCHANGED = "unchanged"  # it was not committed, and will not be
     UNKNOWN = "unknown"  # it may still be committed
 
@@ -49,7 +49,8 @@ class Members(NamedTuple):
 
     :ivar disks: by node ID, the identity of the storage that holds the vote.
     :ivar needed: the size of a quorum.
-    :ivar base: the revision to change: the committed one, or the start of a forced reconfiguration.
+    :ivar base: the revision to change. That is the committed one or, if a majority is permanently
+        lost, an uncommitted one without the lost members (a forced reconfiguration).
     """
 
     disks: Mapping[str, str]
@@ -114,7 +115,8 @@ class Proposer:
         """Make sure, with a quorum, that this node knows the latest committed revision."""
         state = self._acceptor_store.state
         members = self._members(state.document)
-        # A quorum that has promised nothing shows, without a write, that nothing later is chosen.
+        # A PREPARE with `NO_BALLOT` is a read. An acceptor echoes it only if it has no promise
+        # for the next revision, so a quorum of echoes shows that nothing later is chosen.
         answers = await self._broadcast(members, RequestType.PREPARE, NO_BALLOT, b"")
         if (
             _is_quorum(answers, NO_BALLOT, members)
@@ -127,7 +129,8 @@ class Proposer:
         """Commit the revision that `amend` derives from the committed one.
 
         Rounds repeat for `LIMIT` seconds. Success is tested at the top of the loop, because
-        a different proposer may also have completed this node's value.
+        a different proposer may also have completed this node's value. Conversely, a round may
+        have to complete a different proposer's value; the next one then amends that revision.
 
         :param amend: returns None if there is nothing to change. It may be called again with a
             later revision. Its exceptions propagate.
@@ -181,7 +184,12 @@ class Proposer:
     def _broadcast(
         self, members: Members, matter: RequestType, ballot: Ballot, document: bytes
     ) -> Deferred[dict[str, ConsensusResponse]]:
-        """Ask all acceptors; fire with the valid responses once a quorum agrees or all end."""
+        """Ask all acceptors; fire with the valid responses once a quorum agrees or all end.
+
+        A response with a later committed revision makes this node adopt it, so callers must check
+        `_is_at` afterwards. Late responses are still added to the result. `members` must not be
+        empty, or this never fires.
+        """
         number = self._acceptor_store.state.number + 1
         answers = dict[str, ConsensusResponse]()
         question = new_request(matter, number, ballot=ballot, document=document)

@@ -2,6 +2,24 @@
 
 A *file* is the JSON value of a configuration file, and a *document* an encoded revision. A `Fence`
 is a barrier between old and new leases, and is unrelated to a system's `fence` setting.
+
+A server passes through these states, each in a revision of its own:
+
+    state       in `wanted` (the file)   in `members`   also in
+    joining     yes                      no
+    newcomer    yes                      yes            `newcomers`
+    member      yes                      yes
+    leaving     no                       yes            `leaving`
+    removed     no                       no             `left`
+
+A forced reconfiguration takes a server out of `members` at once, and lists it in `lost`.
+
+A key rotation has these phases:
+
+    phase                      `old_key`   `sealing`   encrypts   also accepted
+    the file gets a new key    the old     False       the old    the new
+    all present nodes know it  the old     True        the new    the old
+    the old key is dropped     none        True        the new
 """
 
 from __future__ import annotations
@@ -37,8 +55,11 @@ class Fence(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
         and these `voters`.
     :ivar owners: the nodes that may still hold them.
-    :ivar blocked: the systems and data points that must not be granted.
-    :ivar prolonged: whether voters renew the old leases until they are released (E13).
+    :ivar resources: what has moved, such as VIPs or units.
+    :ivar blocked: the pairs of system and data point that get no lease meanwhile: those that have
+        lost one of the resources but remain exclusive, and those that have gained one.
+    :ivar prolonged: whether the system had a watchdog device. Voters then renew the old leases
+        until they are released (E13).
     """
 
     since: int
@@ -70,11 +91,13 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar revoked: every key that the cluster has stopped accepting, oldest first.
     :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
         continued on their own, so the cluster keeps looking for them.
+    :ivar fences: those that have not been lifted yet. `fenced` has the data points they block.
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
-        that last did so; see `flip.config.changes.withdrawn`. Older nodes drop it.
-    :ivar moves: how many of the latest changes of the file were moves. Older nodes drop it.
-    :ivar failbacks: the latest for each system and node. Later revisions keep them, because a node
-        may skip one. Older nodes drop them.
+        that last did so, so that a late reload cannot bring them back. Older nodes drop it.
+    :ivar moves: how many of the latest changes of the file in a row were made by `flip move`, or
+        undid such a change. Older nodes drop it.
+    :ivar failbacks: the latest `flip move` to a returned node, for each system and node. Later
+        revisions keep them, because a node may skip one. Older nodes drop them.
     """
 
     number: int
@@ -148,9 +171,12 @@ class Revision(msgspec.Struct, frozen=True):
 
 
 def _restricted(settings: Values) -> dict[str, Any]:
-    """Return settings without the systems and the references that none of their servers has."""
+    """Make settings valid again after servers were taken out of them.
+
+    This drops each system that no remaining server lists, and every reference to a missing server.
+    """
     parts = PartialDocument(settings)
-    used = {name for server in parts.servers.values() for name in listed(server)}
+    used = {name for server in parts.servers.values() for name in listed(server)}  # system names
     systems = {name: system for name, system in parts.systems.items() if name in used}
     return restricted({**settings, "cluster": {**parts.cluster, "system": systems}}, parts.servers)
 
@@ -186,7 +212,7 @@ _decoder = msgspec.json.Decoder(Revision)
 
 @lru_cache(maxsize=3)  # the committed, the previous and the proposed revision
 def decode(document: bytes) -> Revision:
-    """Decode a revision.
+    """Decode a revision. The result is cached and shared, so never change its dictionaries.
 
     :raises ValueError: the bytes are not a revision.
     """

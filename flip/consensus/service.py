@@ -8,8 +8,9 @@ change half done.
 is an encoded revision. A *forced reconfiguration* continues without a majority that is permanently
 lost; see docs/internals/consensus.md.
 
-*Base* has two meanings. That of a change is the document from which it derives its revision
-(`predecessor`). That of a reload is a version of the node's own file (`base`, `accept`).
+The *predecessor* of a change is the document from which it derives its revision. The *base* is the
+version of the node's own file with which a reload compares that file; `accept` records it, and is
+unrelated to Paxos's ACCEPT. The *coordinator* is the first present member.
 """
 
 from __future__ import annotations
@@ -80,6 +81,15 @@ Step = Callable[[], Revision]  # may be slow with many data points
 def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step | None:
     """Return the next step towards the desired configuration that this node should propose.
 
+    The first of these that is due is taken. Each is committed before the next is considered.
+
+        step                                                      proposed by
+        record new disks, if lost ones have left no majority      any remaining acceptor
+        add a server that has made contact, or record its disk    the node that it contacted
+        give newcomers a share, or else encrypt with the new key  the coordinator
+        remove a leaving member that is absent or holds nothing   the coordinator
+
+    :param now: the predecessor.
     :param document: the encoding of `now`.
     :returns: None if there is no such step.
     """
@@ -111,7 +121,18 @@ def _members_may_leave(now: Revision, acceptor_set: AcceptorSet) -> bool:
 
 
 class FenceWatch:
-    """Decides when a fence (see `flip.consensus.successors`) can be lifted.
+    """Decides when a fence can be lifted.
+
+    A fence blocks a resource's new data point while a lease on its old one may exist. Either of two
+    proofs that none does is enough:
+
+    - `released`: every possible owner says so. This is quick, but needs all of them.
+    - `expired`, and then `ended`. Too few voters still run the old revision to renew a lease, and
+      the time for which they keep a grant has passed since. With a watchdog device, voters prolong
+      a lease until it is released (E13), so too few must be left that may still do that.
+
+    In a response, `released` is the node's revision number once it holds and grants nothing under
+    an earlier one, and otherwise 0. A voter that is no longer a member is not counted.
 
     :param poll: asks nodes for their state.
     """
@@ -185,6 +206,7 @@ class ConsensusService:
     :ivar discarded: the report of the last divergence since startup, if any.
     :ivar file_note: a notice that the node's file is behind the committed revision, if it is.
     :ivar key_note: a notice that the key in the node's file is no longer accepted, if so.
+        `flip.reconfiguration.file_watch` sets both notices.
     """
 
     def __init__(
@@ -212,7 +234,7 @@ class ConsensusService:
         self.discarded: str | None = None
         self.file_note: str | None = None
         self.key_note: str | None = None
-        self._accepted: Ballot | None = None  # accepted but not committed at the last tick
+        self._open_ballot: Ballot | None = None  # accepted but not committed at the last tick
         self._returned: set[str] = set()  # the lost nodes that have made contact again
         self._fetching = False  # a fetch of a later revision is scheduled or running
         self._stepping = False  # see `_begin`
@@ -277,7 +299,11 @@ class ConsensusService:
 
     @property
     def predecessor(self) -> bytes:
-        """The base of the next change: the committed revision, or a forced reconfiguration."""
+        """The document from which the next change derives its revision.
+
+        It is the committed one, unless a majority is permanently lost. Then it is an uncommitted
+        revision without the lost members, which makes that change a forced reconfiguration.
+        """
         return self.members(self._acceptor_store.state.document).base
 
     @property
@@ -319,8 +345,8 @@ class ConsensusService:
     def accept(self, file: Values, precedence: int = 0, reloaded: bytes = b"") -> Deferred[None]:
         """Make cluster-wide settings the base; fires when that is durable or has failed.
 
-        :param precedence: raises `AcceptorState.precedence`.
-        :param reloaded: see `AcceptorState.reloaded`.
+        :param precedence: after a local reload, the `config_version` that outranks the peers'.
+        :param reloaded: if no reload has loaded `file`, the settings that were last loaded.
         """
         return self._acceptor_store.write(
             base=encode(file),
@@ -352,7 +378,11 @@ class ConsensusService:
     async def confirm(self) -> Decision:
         """Make sure that this node knows the latest configuration of the cluster.
 
+        Without a revision, that is its own file if it could be committed as the first one. The
+        outcome is then DECIDED, although nothing is committed.
+
         :raises NoFirstRevision: there is no revision, and not all nodes run this node's file.
+        :raises NoMajority: there is none, and the absent founders could commit one.
         """
         if not self.number and await self._first_revision():
             return Decision(Outcome.DECIDED)
@@ -369,14 +399,15 @@ class ConsensusService:
         """Commit the revision that `amend` derives from the committed one.
 
         :param amend: gets a revision and its bytes; returns None if there is nothing to change.
-        :param force: do not ask the members whether they can use it.
+        :param force: do not ask the members whether they can use it. This is unrelated to a forced
+            reconfiguration.
         :raises CannotAgree: with the reason.
         """
         await self.found()
         decision = None
         while decision is None:  # start again if a different revision is committed first
-            base = self.predecessor
-            wanted = await self._acceptor_store.in_thread(partial(_amended, amend, base))
+            predecessor = self.predecessor
+            wanted = await self._acceptor_store.in_thread(partial(_amended, amend, predecessor))
             if wanted is None:
                 return Decision(Outcome.DECIDED)
             check_size(encode(wanted))
@@ -384,7 +415,7 @@ class ConsensusService:
                 raise CannotAgree("\n".join(("It cannot be applied yet:", *blockers)))
             if not force and (objections := complaints(await self.examine(wanted))):
                 raise CannotAgree("\n".join(("These nodes cannot apply it:", *objections)))
-            decision = await self._propose(base, wanted)
+            decision = await self._propose(predecessor, wanted)
         return await self._explained(decision)
 
     async def _explained(self, decision: Decision) -> Decision:
@@ -394,11 +425,11 @@ class ConsensusService:
         decision.complaints = hints | {**decision.complaints}
         return decision
 
-    async def _propose(self, base: bytes, wanted: Revision) -> Decision | None:
-        """Commit `wanted` as the successor of `base`; None if a different one came first."""
+    async def _propose(self, predecessor: bytes, wanted: Revision) -> Decision | None:
+        """Commit `wanted` as the successor of `predecessor`; None if a different one came first."""
 
-        def successor(now: bytes) -> bytes:
-            if now != base:
+        def successor(current: bytes) -> bytes:
+            if current != predecessor:
                 raise _Overtaken
             return encode(wanted)
 
@@ -416,30 +447,28 @@ class ConsensusService:
     async def found(self) -> None:
         """Commit the file that the nodes run as the first revision, unless there is one.
 
-        :raises CannotAgree: with the reason.
+        :raises NoFirstRevision: none is possible, so the caller may reload its file locally.
+        :raises CannotAgree: none was committed, but one may yet be, and would override a reload.
         """
-        revision = None if self.number else await self._first_revision()
+        if self.number:
+            return
+        revision = await self._first_revision()
         if revision is None:
             return
         founders = self.founders.disks
         confirmed = self._membership.roster.confirmed
         self._initial_members = first_acceptors(revision, founders, confirmed)
         by_founders = self._initial_members.disks == founders
-        decision = await self._paxos.decide(lambda state: None if state else encode(revision))
-        if not self.number:
-            decision = await self._explained(decision)
+        # Paxos asks `members` for the acceptors, which returns `_initial_members` until a commit.
+        decision = await self._paxos.decide(lambda earlier: None if earlier else encode(revision))
+        if self.number:
+            return
+        decision = await self._explained(decision)
         if not self.number:  # a revision may have arrived during the diagnosis
-            reasons = (
-                f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing
-            )
-            # `NoFirstRevision` permits a local reload. A first revision would override that if it
-            # may still be chosen, or if the other founders can commit it.
-            final = decision.outcome is Outcome.UNCHANGED and not by_founders
-            error = NoFirstRevision if final else CannotAgree
-            raise error("; ".join(reasons) or "A concurrent change is in progress; try again.")
+            raise _founding_error(decision, by_founders=by_founders)
 
     def members(self, document: bytes) -> Members:
-        """Return the acceptors of the revision that follows the given one."""
+        """Return the acceptors of the revision that follows the given one; for `Paxos`."""
         return self.acceptor_set.deciding(document) if document else self._initial_members
 
     def _own_answer(self) -> ConsensusResponse:
@@ -451,6 +480,7 @@ class ConsensusService:
 
     def _answer(self, sender: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
         if question.disk:  # only the periodic exchanges of `RevisionCatchUp` have it
+            # If the revision lacks this disk, `next_step` proposes to record it.
             self.acceptor_set.disks[sender] = question.disk
             self._met(sender)
         return Deferred.fromCoroutine(self._paxos.answer(sender, question))
@@ -472,13 +502,13 @@ class ConsensusService:
             self._host.reannounce()
 
     async def objections(self, document: bytes) -> tuple[str, ...]:
-        """Return the reasons why this host cannot use a revision."""
+        """Return the reasons why this host cannot use a revision; for `Paxos`."""
         return await self._host.examine(decode(document))
 
     async def annotate(
         self, question: ConsensusRequest, answer: ConsensusResponse
     ) -> ConsensusResponse:
-        """Add facts about this node to its response to TELL or EXAMINE."""
+        """Add facts about this node to its response to TELL or EXAMINE; for `Paxos`."""
         if question.matter is RequestType.EXAMINE and not answer.complaints:
             try:
                 unservable, forecast = await self._host.foresee(decode(question.document))
@@ -489,11 +519,14 @@ class ConsensusService:
         return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
 
     def _heard(self, change: Change) -> None:
-        """Fetch a later revision if a peer's record, which has its number plus one, shows one."""
+        """Fetch a later revision if a peer's record shows one."""
         record = change.record
         if self._loop.running:
             self.founders.heard(change.member)
-        if record is not None and record.revision > self.number + 1 and not self._fetching:
+        if record is None or self._fetching:
+            return
+        peer_number = record.revision - 1  # a record has the number plus one
+        if peer_number > self.number:
             self._fetching = True
             self._clock.callLater(self._rng.uniform(0, FETCH_DELAY), self._fetch, change.member)
 
@@ -506,7 +539,7 @@ class ConsensusService:
         fetching.addErrback(ignore_no_response).addBoth(ended)
 
     def learnt(self, number: int, document: bytes) -> None:
-        """Start applying a newly committed revision, and report a divergence from it."""
+        """Start applying a newly committed revision, and report a divergence; for `Paxos`."""
         replaced = self._document
         self._document = document
         if has_diverged(replaced, document):
@@ -532,9 +565,9 @@ class ConsensusService:
 
         It may be chosen, and the only node that knows this may be dead.
         """
-        before = self._accepted
-        self._accepted = self._acceptor_store.state.accepted
-        if before is not None and before == self._accepted and self._may_step():
+        before = self._open_ballot
+        self._open_ballot = self._acceptor_store.state.accepted
+        if before is not None and before == self._open_ballot and self._may_step():
             self._begin(self._paxos.decide(lambda _: None))
 
     async def _protect_file(self) -> None:
@@ -551,28 +584,34 @@ class ConsensusService:
         """Take the next step towards the desired configuration, if there is one."""
         if not self._may_step():
             return
-        base = self.predecessor
-        step = next_step(decode(base), base, self.acceptor_set)
+        predecessor = self.predecessor
+        step = next_step(decode(predecessor), predecessor, self.acceptor_set)
         if step is not None:
-            self._begin(self._decide(base, step))
-        elif decode(base).fences:
-            self._begin(self._lift_fences(base))
+            self._begin(self._decide(predecessor, step))
+        elif decode(predecessor).fences:
+            self._begin(self._lift_fences(predecessor))
 
-    async def _lift_fences(self, base: bytes) -> None:
+    async def _lift_fences(self, predecessor: bytes) -> None:
         """Commit a revision without the fences whose old leases have ended or been released."""
-        revision = decode(base)
+        revision = decode(predecessor)
         lifted = await self._fences.ended(self._fences.expired(revision), revision)
         if self.acceptor_set.coordinator(revision) == self._me:
             # Any member lifts an ended fence, but only one polls the owners for an early release.
-            polls = FENCE_POLLS if revision.fenced else 1
-            for _ in range(polls):
-                if not lifted:
-                    lifted = await self._fences.released(revision)
-                if lifted or not self._loop.running or base != self.predecessor:
-                    break
-                await deferLater(self._clock, FENCE_PAUSE)
+            lifted = lifted or await self._await_release(revision, predecessor)
         if lifted:
-            await self._decide(base, partial(without_fences, revision, base, lifted))
+            await self._decide(predecessor, partial(without_fences, revision, predecessor, lifted))
+
+    async def _await_release(self, revision: Revision, predecessor: bytes) -> list[Fence]:
+        """Poll the owners until they have released the resources of a fence; return such fences."""
+        blocks_data_points = bool(revision.fenced)  # then resources are unserved meanwhile
+        polls = FENCE_POLLS if blocks_data_points else 1
+        for _ in range(polls):
+            if released := await self._fences.released(revision):
+                return released
+            if not self._loop.running or predecessor != self.predecessor:
+                break
+            await deferLater(self._clock, FENCE_PAUSE)
+        return []
 
     def _begin(self, step: Coroutine[Any, Any, object]) -> None:
         """Run a step in the background; no other one starts until it has ended."""
@@ -585,11 +624,11 @@ class ConsensusService:
         deciding.addErrback(lambda failure: _log.failure("reconfiguration step failed", failure))
         deciding.addBoth(ended)
 
-    async def _decide(self, base: bytes, step: Step) -> None:
+    async def _decide(self, predecessor: bytes, step: Step) -> None:
         """Propose a step, unless it has to wait; a later tick then finds it again."""
         wanted = await self._acceptor_store.in_thread(step)
         if not await self._applier.blockers(wanted):
-            await self._propose(base, wanted)
+            await self._propose(predecessor, wanted)
 
 
 class _EncodedRevisions:
@@ -611,8 +650,19 @@ class _Overtaken(Exception):
     """A different revision was committed first."""
 
 
-def _amended(amend: Amend, base: bytes) -> Revision | None:
-    return amend(decode(base), base)
+def _founding_error(decision: Decision, *, by_founders: bool) -> CannotAgree:
+    """Return the error for a first revision that was proposed, but not committed.
+
+    :param by_founders: a majority of the founders is enough, so others can still commit it.
+    """
+    reasons = [f"{id}: {decision.complaints.get(id, 'no response')}" for id in decision.missing]
+    may_be_committed = by_founders or decision.outcome is not Outcome.UNCHANGED
+    error = CannotAgree if may_be_committed else NoFirstRevision
+    return error("; ".join(reasons) or "A concurrent change is in progress; try again.")
+
+
+def _amended(amend: Amend, predecessor: bytes) -> Revision | None:
+    return amend(decode(predecessor), predecessor)
 
 
 def complaints(answers: Mapping[str, ConsensusResponse]) -> list[str]:

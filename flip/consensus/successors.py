@@ -1,6 +1,7 @@
 """Pure functions that derive the next revision: a new file, a key change, a join or a removal.
 
 Throughout, `before` is a revision, `document` its encoding, and `now` the successor being built.
+`flip.consensus.revision` draws the states of a server, and lists the phases of a key rotation.
 
 A *fence* keeps a resource exclusive while it moves to a different data point. Leases are granted
 per system and data point, so a renamed, moved, regrouped or re-added resource would get a second
@@ -39,17 +40,20 @@ from flip.consensus.revision import (
 
 def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
     """Return the fences of `now`, a revision that replaces the file of `before`."""
+    # A slot is one resource in one data point of an exclusive system.
     old = exclusive_slots(layout(before.file).systems)
     new = exclusive_slots(layout(now.file).systems)
-    lost: dict[str, list[ResourceSlot]] = {}
+    vacated: dict[str, list[ResourceSlot]] = {}  # by system
     for slot in sorted(old - new):
-        lost.setdefault(slot.system, []).append(slot)
+        vacated.setdefault(slot.system, []).append(slot)
     fences = [*before.fences]
-    if lost:
+    if vacated:
+        # What the members run. It lacks a system whose servers have all yet to join; no node can
+        # hold a lease in that one, so it needs no fence.
         servers, systems = layout(before.cluster_settings())
         # Only a data point that is still exclusive could be granted, and so has to be blocked.
         remaining = {(slot.system, slot.datum) for slot in new}
-        for name in lost.keys() & systems.keys():
+        for name in vacated.keys() & systems.keys():
             fences.append(
                 Fence(
                     since=now.number,
@@ -58,9 +62,9 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
                     voters=systems[name].voters,
                     # A node that no longer lists the system may not have released it yet.
                     owners=tuple(servers),
-                    resources=tuple(slot.resource for slot in lost[name]),
+                    resources=tuple(slot.resource for slot in vacated[name]),
                     blocked=_points(
-                        slot for slot in lost[name] if (slot.system, slot.datum) in remaining
+                        slot for slot in vacated[name] if (slot.system, slot.datum) in remaining
                     ),
                     prolonged=systems[name].fence is not None,  # a watchdog device (E13)
                 )
@@ -88,7 +92,7 @@ def after(before: Revision, document: bytes, **changes: Any) -> Revision:
     """
     earlier = (*before.earlier, digest(document))[-REMEMBERED:]
     now = replace(before, number=before.number + 1, earlier=earlier, **changes)
-    if now.file is not before.file:
+    if now.file is not before.file:  # the caller has passed a file; cheaper than comparing them
         now = replace(now, withdrawn=_withdrawn(before, now))
     now = replace(now, homes=default_owners_after(before, now))
     return with_revoked(now, before.keys)
@@ -110,7 +114,9 @@ def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
 def forced_revision(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
     """Return the base of a forced reconfiguration, in which only `members` remain.
 
-    Its number is higher than any that the excluded nodes can reach if they are in fact alive.
+    The result is never committed itself; its successor is, and begins the next *era* of numbers.
+    With an `ERA` of 1,000,000, revision 17 gives 999,999. If the excluded nodes are in fact alive,
+    they cannot reach that number unless they force a reconfiguration too.
     """
     next_era = (before.number // ERA + 1) * ERA
     start = next_era - 1  # so that its successor, which is what gets committed, begins the era
@@ -130,10 +136,7 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
     check_whole(file)
     servers = file.get("servers", {})
     leaving = _leaving(before, servers)
-    # A removed server that is not a member has nothing to release, so it has left at once.
-    gone = [id for id in before.wanted if id not in servers and id not in before.members]
-    left_earlier = [id for id in before.left if id not in {*gone, *servers}]
-    left = (*left_earlier, *gone)[-REMEMBERED:]
+    left = _left(before, servers)
     files = (*before.files, file_digest(file))[-REMEMBERED:]
     # Stop looking for an unlisted lost member once a different server has its address.
     reused = {(server.ip, server.port) for server in layout(file).servers.values()}
@@ -141,11 +144,28 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
         id: address for id, address in before.lost.items() if id in servers or address not in reused
     }
     changes = {"file": dict(file), "leaving": leaving, "left": left, "files": files, "lost": lost}
-    files_before_latest_moves = before.files[-1 - before.moves : -1]
-    undoes_moves = files[-1] in files_before_latest_moves
-    moves = before.moves + 1 if move or undoes_moves else 0
+    # An undo counts as a move, so that it too leaves the other data points where they are.
+    is_move = move or _undoes_moves(before, files[-1])
+    moves = before.moves + 1 if is_move else 0
     now = after(before, document, moves=moves, **changes, **_key_rotation(before, file))
     return replace(now, fences=fences_after(before, now))
+
+
+def _undoes_moves(before: Revision, new_digest: str) -> bool:
+    """Return whether a file is one of those from which only moves have led to the present one.
+
+    With the files A, B, C and D, of which the last two were made by moves, those are B and C.
+    """
+    former_files = before.files[:-1]
+    return before.moves > 0 and new_digest in former_files[-before.moves :]
+
+
+def _left(before: Revision, servers: Collection[str]) -> tuple[str, ...]:
+    """Return `Revision.left`, the removed nodes, for a new file with these servers."""
+    # A removed server that is not a member has nothing to release, so it has left at once.
+    removed_now = [id for id in before.wanted if id not in servers and id not in before.members]
+    removed_earlier = [id for id in before.left if id not in {*removed_now, *servers}]
+    return (*removed_earlier, *removed_now)[-REMEMBERED:]
 
 
 def _leaving(before: Revision, servers: Container[str]) -> dict[str, dict[str, Any]]:
@@ -178,10 +198,18 @@ def _key_rotation(before: Revision, file: Values) -> dict[str, Any]:
 
     A new key is at first used only to decrypt, because a node that applies the revision a moment
     later could otherwise not read its peers' traffic.
+
+        the new file                                        old_key       sealing
+        begins with a key that does not encrypt yet         the one that  False
+                                                            encrypts
+        returns to the key that still encrypts              none          True
+        no longer lists `old_key`, as the last one did      none          True
+        anything else                                       unchanged     unchanged
+
+    There is only one `old_key`, so a second rotation revokes the former, unless the file lists it.
     """
-    # Without `old_key`, these are just the keys that each file lists.
-    listed = replace(before, old_key="").keys
-    wanted = replace(before, file=dict(file), old_key="").keys
+    listed = _listed_keys(before.file)
+    wanted = _listed_keys(file)
     encrypting = before.keys[0]
     if wanted[0] != encrypting:  # a rotation begins
         return {"old_key": encrypting, "sealing": False}
@@ -190,6 +218,11 @@ def _key_rotation(before: Revision, file: Values) -> dict[str, Any]:
     if rotation_undone or old_key_removed:
         return {"old_key": "", "sealing": True}
     return {}
+
+
+def _listed_keys(file: Values) -> list[str]:
+    key = file["key"]
+    return [key] if isinstance(key, str) else list(key)
 
 
 def with_new_seal(before: Revision, document: bytes) -> Revision:
@@ -236,6 +269,13 @@ def without(before: Revision, document: bytes, id: str) -> Revision:
 def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
     """Return the default owners of each sharded system that differs from a fresh placement.
 
+    The *default owner* of a data point has it while all servers are up. A fresh placement deals
+    the data points round-robin, so a join would move most of them. This keeps as many as possible:
+
+        before                       a: 1 3 5    b: 2 4 6
+        c joins, fresh placement     a: 1 4      b: 2 5      c: 3 6
+        c joins, result              a: 1 3      b: 2 4      c: 5 6
+
     Newcomers get no share yet, because nodes that have not heard of them consider them down.
     """
     owners = {}
@@ -248,10 +288,11 @@ def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str,
             continue
         if _is_reordered(former, current, name):
             continue
-        old = before.homes.get(name) or _default_owners(former, before.members, name, old={})
-        counted = _counted_at_default(before, now, former, system, old)
-        sharing = now.members.keys() - {*now.newcomers}
-        assigned = _default_owners(current, sharing, name, old, counted)
+        # A system without an entry in `homes` has had the fresh placement.
+        previous = before.homes.get(name) or _default_owners(former, before.members, name, old={})
+        counted = _counted_at_default(before, now, former, system, previous)
+        established = now.members.keys() - {*now.newcomers}
+        assigned = _default_owners(current, established, name, previous, counted)
         fresh = _default_owners(current, now.members, name, old={})
         if assigned != fresh:
             owners[name] = assigned
@@ -263,17 +304,20 @@ def _counted_at_default(
 ) -> dict[str, str]:
     """Return the data points that count for their `old` default owner despite a `prefer`.
 
-    A moved data point keeps its entry, and counts there, so that no other one compensates.
+    `flip move` sets a data point's `prefer`. If 1 moves from a to b and counted towards b's share,
+    a different data point would go from b to a to even the shares. So 1 still counts for a, which
+    stays its recorded default owner; the `prefer` overrides that when the nodes place it. The same
+    holds in later revisions, for as long as the `prefer` is unchanged.
     """
     former_system = former.systems[system.name]
-    sharing = {*former_system.placement_order(former.servers)} & before.members.keys()
-    sharing -= {*before.newcomers}
-    is_move = now.moves > before.moves
+    had_share = {*former_system.placement_order(former.servers)} & before.members.keys()
+    had_share -= {*before.newcomers}
+    is_move = now.moves > before.moves  # see `with_file`
     counted = {}
     for id, point in system.special.items():  # the data points written as lists or objects
         former_point = former_system.special.get(id)
         same_preference = former_point is not None and former_point.prefer == point.prefer
-        already_applied = same_preference and point.prefer in sharing
+        already_applied = same_preference and point.prefer in had_share
         if id in old and (is_move or already_applied):
             counted[id] = old[id]
     return counted
@@ -297,7 +341,7 @@ def _default_owners(
 ) -> dict[str, str]:
     """Share a system's data points among `members`, staying close to the `old` default owners.
 
-    :param counted: see `_counted_at_default`.
+    :param counted: the server towards whose share a data point counts, in place of its `prefer`.
     """
     system = cluster.systems[name]
     servers = cluster.servers
