@@ -67,7 +67,7 @@ class Checklist:
         """Check this host; return whether flip must acquire its VIPs before the standbys start.
 
         :param omits: whether a server is left out.
-        :param by_unit: whether systemd starts flip.
+        :param by_unit: whether a systemd unit starts flip: by default, or through --start-flip.
         :param run_scripts: accept scripts that do not skip the cutover, or may need keepalived.
         :param unprivileged: accept notify scripts that lose their user.
         :raises CutoverFailed: the cutover must not begin.
@@ -87,7 +87,7 @@ class Checklist:
             return False
         # The remaining checks apply only to a cutover to flip.
         check_unedited(config)
-        first = scope.check_placement(scope.points(self._addresses))
+        must_start_first = scope.check_placement(scope.points(self._addresses))
         self._check_sources()
         if omits:
             scope.check_advertisers(self._masters())
@@ -95,13 +95,20 @@ class Checklist:
             self._check_unit_dependencies()
         if running:
             check_scripts_end([*processes(self._old.name)], time.sleep)
+        self._check_scripts_under_flip(scripts, by_unit=by_unit, unprivileged=unprivileged)
+        return must_start_first
+
+    def _check_scripts_under_flip(
+        self, scripts: ScriptComparison, *, by_unit: bool, unprivileged: bool
+    ) -> None:
+        """Check that flip's service can start, and that the scripts work there as they do now."""
+        config = self._config
         scripts.check_failovers()  # before the next two steps, which run the scripts
         service = self._rehearse(by_unit)
         rehearse_as_root = partial(rehearse, None, config.path, config.id)  # without a unit
         scripts.check_health(service, rehearse_as_root, self._say)
         if not unprivileged:
             scripts.check_privileges(service.user)
-        return first
 
     def confirm(self) -> None:
         """Check that the files which `check` has read are still the same.
@@ -152,6 +159,7 @@ class Checklist:
         """Check that flip's programs exist and, unless `run_scripts`, that scripts are harmless."""
         if run_scripts and not self._to_flip:
             return  # a missing program must not block the way back
+        # This raises `ConfigError` for a missing program.
         hooks = find_hooks(self._config, os.environ.get("PATH", os.defpath))
         if run_scripts:
             return
@@ -186,13 +194,15 @@ class Checklist:
                 " might not restore what runs now. Undo any edit that must not take effect, and"
                 " reload keepalived."
             )
+        # `lvs` says only that the process would act on virtual servers. Its file shows whether it
+        # has any; failing that, the kernel's table does.
         if running.lvs and (installed.manages_lvs if installed else _has_virtual_servers()):
             raise CutoverFailed(
                 f"keepalived also manages LVS ({running.file}), and stopping it would delete the"
                 " virtual servers. Move them to a second keepalived that runs with --check, or to"
                 " HAProxy."
             )
-        if installed and installed.static:
+        if installed and installed.static:  # blocks such as static_routes, outside any instance
             raise CutoverFailed(
                 f"keepalived deletes its {few(installed.static)} when it stops. While this host is"
                 f" a backup, remove them from {running.file} and reload keepalived, which deletes"
@@ -223,7 +233,11 @@ class Checklist:
         return rehearse(None, path, id)
 
     def _check_sources(self) -> None:
-        """Report the VIPs that cease to be source addresses; fail if the host may masquerade."""
+        """Report the VIPs that cease to be source addresses; fail if the host may masquerade.
+
+        If a /32 VIP is the only address of an interface, Linux uses it as the source there under
+        keepalived. flip lets an address on `lo` or a dummy interface take that role instead.
+        """
         if not (ips := yielding(listed(), self._addresses)):
             return
         change = (
@@ -247,6 +261,7 @@ class Checklist:
 
 
 def _notify_commands(installed: Installed | None) -> list[tuple[str, ...]]:
+    """Return the commands of keepalived's notify scripts: those that belong to no health check."""
     if installed is None:
         return []
     return [script.argv for script in installed.scripts if script.check is None]

@@ -4,6 +4,16 @@ Linux accepts a packet for any local address on any interface. The VIPs are ther
 a tun device that neither daemon touches, and that vanishes with this process. While an IP stays on
 the host, its TCP connections and the routes with it as their source survive, and flip resets no
 connection.
+
+`hold` builds these parts in order, and its `cleanup` removes them in reverse:
+
+1. The tun device, with a copy of each VIP.
+2. A copy on `lo` of a VIP that must stay the host's source address.
+3. A placeholder address on each interface that would lose its last IPv4 address, and with it its
+   routes.
+4. Copies of the routes that depend on the VIPs.
+5. A responder for ARP and neighbour discovery.
+6. For virtual MACs, rules that let their frames in while the macvlan is gone.
 """
 
 from __future__ import annotations
@@ -61,14 +71,15 @@ class Hold(NamedTuple):
 def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
     """Keep addresses, their routes and their virtual MACs working until `cleanup` is closed.
 
-    Without addresses, only create the interface, by which scripts recognize a cutover.
+    Without addresses, only create the interface, by which scripts recognize a cutover. One change
+    outlasts `cleanup`: `promote_secondaries` stays on for interfaces with a VIP in a subnet.
 
     :raises CutoverFailed: this host lacks something that is needed.
     :raises AddressError: netlink fails.
     """
     kernel = cleanup.enter_context(BlockingRequests(HostSockets()))
     table = listed()
-    sources = only_sources(table, addresses)
+    sources = only_sources(table, addresses)  # the VIPs on links that have no other address
     _add_to_device(kernel, addresses, set(sources), cleanup)
     remove_copies(kernel)  # routes that an earlier, killed command has left
     if not addresses:
@@ -76,17 +87,18 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
     loopback = LoopbackCopy(kernel, table, sources, cleanup)
     loopback.renew()
     links = {table.links[address.interface] for address in addresses}
-    below = _lasting_links(kernel, table, links)  # a macvlan may vanish with its daemon
+    # A macvlan may vanish with its daemon, so the hold works on its parent.
+    lasting = _lasting_links(kernel, table, links)
     # When the first IPv4 address of a subnet is deleted, Linux by default deletes the others too.
     with_subnet = {table.links[vip.interface].number for vip in addresses if vip.prefix < 32}
     for number in with_subnet:
         kernel.execute([promote_secondaries(number)])  # the host's address may be a secondary
-    for link in set(below.values()):
+    for link in set(lasting.values()):
         _keep_ipv4(kernel, table, link, addresses, cleanup)
     cleanup.callback(remove_copies, kernel)
-    add_copies(kernel, addresses, {link.number: below[link.name].number for link in links})
-    responder = _responder(table, addresses, below, cleanup)
-    macvlans = [(link, below[link.name]) for link in links if below[link.name] != link]
+    add_copies(kernel, addresses, {link.number: lasting[link.name].number for link in links})
+    responder = _responder(table, addresses, lasting, cleanup)
+    macvlans = [(link, lasting[link.name]) for link in links if lasting[link.name] != link]
     if macvlans:
         bypass(macvlans, cleanup)
     return Hold(responder, loopback)
@@ -102,12 +114,15 @@ def _lasting_links(
 
 
 def _responder(
-    table: Table, addresses: Iterable[Address], below: Mapping[str, Link], cleanup: ExitStack
+    table: Table, addresses: Iterable[Address], lasting: Mapping[str, Link], cleanup: ExitStack
 ) -> NeighbourResponder:
-    """Answer for each address on the Ethernet link `below` its interface, with its present MAC."""
+    """Answer for each address on its `lasting` link, if that is an Ethernet with ARP.
+
+    The replies have the MAC of the address's own interface, so a virtual MAC stays in use.
+    """
     macs = {}
     for address in addresses:
-        link = below[address.interface]
+        link = lasting[address.interface]
         if link.announces and len(link.mac) == _ETHERNET_MAC_SIZE:
             macs[link.name, pack(address.ip)] = table.links[address.interface].mac
     try:
@@ -119,6 +134,7 @@ def _responder(
 def remove(addresses: Collection[Address]) -> None:
     """Remove the addresses that a daemon has left behind.
 
+    :raises CutoverFailed: the kernel refuses to remove one.
     :raises AddressError: netlink fails.
     """
     with BlockingRequests(HostSockets()) as kernel:
@@ -150,7 +166,9 @@ def _add_to_device(
     is_source = {address.ip: address in sources for address in addresses}  # each IP only once
     for ip, source in is_source.items():
         copy = Address(CUTOVER_INTERFACE, ip, 8 * len(pack(ip)))  # a /32 or /128
-        request = new_address(copy, number, None, None, HOST, marked=False, source=source)
+        request = new_address(
+            copy, number, valid=None, label=None, scope=HOST, marked=False, source=source
+        )
         _change(kernel, request, f"add {copy}")
 
 
@@ -161,17 +179,20 @@ def _keep_ipv4(
     leaving: Collection[Address],
     cleanup: ExitStack,
 ) -> None:
-    """Add the placeholder to an interface whose only IPv4 addresses are VIPs."""
+    """Add the placeholder to an interface, unless it has an IPv4 address that will stay."""
     placeholder = Address(link.name, PLACEHOLDER, 32)
     here = {
         address
         for address in table.addresses
         if address.interface == link.name and address.version == 4
     }
-    # A placeholder from an earlier command does not count as an address that stays.
-    if all(address.ip.startswith("127.") for address in here.difference(leaving)):
+    # Loopback addresses do not count, because one may be the placeholder of an earlier command.
+    staying = [address for address in here.difference(leaving) if not address.ip.startswith("127.")]
+    if not staying:
         cleanup.callback(kernel.execute, [delete_address(placeholder, link.number)])
-        request = new_address(placeholder, link.number, None, None, HOST, marked=False)
+        request = new_address(
+            placeholder, link.number, valid=None, label=None, scope=HOST, marked=False
+        )
         _change(kernel, request, f"add {placeholder}")
 
 
@@ -185,6 +206,6 @@ def _macvlan_parent(message: Message) -> tuple[int, int] | None:
     """Return the indexes of a macvlan and its parent, unless that is outside this container."""
     link = read_new_link(message)
     outside = OTHER_NAMESPACE in attributes(message.payload[LINK_HEADER.size :])
-    if link is None or link.lower is None or outside:
+    if link is None or link.lower is None or outside:  # only a macvlan has `lower`, its parent
         return None
     return link.number, link.lower

@@ -106,8 +106,8 @@ class _Replacement(NamedTuple):
 def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: float) -> None:
     """Make the connections that are masqueraded to these addresses outlast their deletion.
 
-    An entry is deleted only after the kernel has accepted a copy of one of its kind, because it may
-    be that of an `snat` rule, which needs no help.
+    An entry is deleted only after the kernel has accepted a copy of one of its kind. The entries of
+    an `snat` rule look the same and would survive unaided, so a failed attempt must not lose them.
 
     :param attend: called frequently, because a large table takes seconds.
     :param seconds: the time limit.
@@ -140,7 +140,7 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
             pace()
             for replacement in _current(kernel, packed, key):
                 _replace(kernel, replacement, rehearsed)
-    for result in rehearsed.values():
+    for result in rehearsed.values():  # only now, so that one refused kind does not stop the others
         _check(result)
 
 
@@ -152,11 +152,12 @@ def _replace(
     :param rehearsed: the result of each kind's rehearsal so far; this adds to it.
     """
     if replacement.kind not in rehearsed:
-        copy_added, _ = kernel.execute(replacement.rehearsal)
+        copy_added, _copy_deleted = kernel.execute(replacement.rehearsal)
         rehearsed[replacement.kind] = copy_added
     if rehearsed[replacement.kind].errno:
         return
-    _, added = kernel.execute(replacement.requests)
+    # If the deletion fails and the entry remains, the addition reports EEXIST.
+    _deleted, added = kernel.execute(replacement.requests)
     if added.errno != errno.EEXIST:  # a packet may have been faster
         _check(added)
 
@@ -218,16 +219,21 @@ def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | Non
     # With the ID, the kernel deletes only this entry, and not a newer one with the same tuple.
     requests = [Request(DELETE, ACK, key + _copy(entry, ID)), create(key + new_reply + state)]
 
-    # The copy for the rehearsal has the spare zone in place of any zone of its own.
-    original.pop(TUPLE_ZONE, None)
-    spare_key = bytes(message.payload[:HEADER]) + _nest(ORIGINAL, original, ADDRESSES, PORTS)
-    spare_key += attribute(ZONE, SPARE_ZONE)
+    spare_key = _spare_key(message, original)
     spare_reply = attribute(REPLY | NESTED, untranslated)
     rehearsal = [create(spare_key + spare_reply + state), Request(DELETE, ACK, spare_key)]
 
     protocol = bytes(attributes(reply[PORTS])[PROTOCOL])
+    # Entries of one kind differ only in values such as addresses, ports and timeouts.
     kind = (family, protocol, bytes(entry[STATUS]), *entry.keys())
     return _Replacement(requests, kind, rehearsal)
+
+
+def _spare_key(message: Message, original: dict[int, memoryview]) -> bytes:
+    """Return the `_key` of an entry's copy, which has the spare zone in place of its own."""
+    without_zone = {kind: value for kind, value in original.items() if kind != TUPLE_ZONE}
+    original_tuple = _nest(ORIGINAL, without_zone, nested=(ADDRESSES, PORTS))
+    return bytes(message.payload[:HEADER]) + original_tuple + attribute(ZONE, SPARE_ZONE)
 
 
 def _split_translation(
@@ -235,7 +241,11 @@ def _split_translation(
 ) -> tuple[bytes, bytes]:
     """Return the reply tuple as it would be without the translation, and the translation.
 
-    Linux expects a new entry in that form, and applies the translation itself.
+    Linux expects a new entry in that form, and applies the translation itself. For example:
+
+        original       client:4000 -> server:80
+        reply          server:80 -> VIP:5000
+        result         server:80 -> client:4000, and the translation to VIP:5000
     """
     addresses = attributes(reply[ADDRESSES])
     ports = attributes(reply[PORTS])
@@ -257,7 +267,8 @@ def _protocol_state(entry: dict[int, memoryview]) -> bytes:
     """Encode an entry's protocol state, with TCP's window checks turned off."""
     protocols = attributes(entry[PROTOCOL_INFO]) if PROTOCOL_INFO in entry else {}
     if TCP not in protocols:
-        return _nest(PROTOCOL_INFO, protocols, *protocols) if protocols else b""
+        # Copy it unchanged. Each attribute is the state of a protocol, and contains others.
+        return _nest(PROTOCOL_INFO, protocols, nested=protocols.keys()) if protocols else b""
     tcp = attributes(protocols[TCP])
     for kind in TCP_FLAGS:
         flags = tcp[kind][0] | LIBERAL
@@ -271,7 +282,7 @@ def _copy(values: dict[int, memoryview], *kinds: int) -> bytes:
     return b"".join(attribute(kind, bytes(values[kind])) for kind in kinds if kind in values)
 
 
-def _nest(kind: int, values: dict[int, memoryview], *nested: int) -> bytes:
+def _nest(kind: int, values: dict[int, memoryview], nested: Collection[int] = ()) -> bytes:
     """Encode attributes inside one of type `kind`; those of the types `nested` contain others."""
     parts = []
     for inner_kind, value in values.items():

@@ -1,7 +1,8 @@
 """Keeps the `flip cutover` commands of several hosts in step.
 
-Each command repeats its state in UDP datagrams, signed with the cluster key. A datagram counts only
-if it echoes the receiver's random run ID, so recorded ones cannot be replayed.
+Each command repeats its state in UDP datagrams, signed with the cluster key. A state counts only
+if it echoes the receiver's random run ID, so recorded ones cannot be replayed. Until the commands
+have met, any signed datagram sets the run ID that is echoed to its sender.
 """
 
 from __future__ import annotations

@@ -81,7 +81,8 @@ class CutoverScope:
 
     def _point(self, address: Address, links: Mapping[str, Link]) -> Point | None:
         """Return the data point of a VIP; a link-local IP on another link is not that VIP."""
-        # The last listing of an IP wins, as in `vips`.
+        # `_listings` has each place where the configuration lists an IP. Only a link-local one can
+        # have several, on different interfaces; the last that fits wins, as in `vips`.
         for system, datum, _ in reversed(self._listings.get(address.ip, ())):
             interface = self.cluster.config_on(self.me, system.name, datum).get("interface")
             if not interface or is_copy(address, interface, links):
@@ -148,12 +149,23 @@ class CutoverScope:
         :raises CutoverFailed: it will not.
         """
         cluster = self.cluster
-        others = [id for id in cluster.servers if id not in self.hosts]
-        stopped = [id for id in others if id in self._without or not self._runs_flip(id)]
-        # The votes from outside the cutover, such as those of running arbiters and the witness.
-        outside_votes = len(others) - len(stopped) + cluster.witness_counts
+        outside = [id for id in cluster.servers if id not in self.hosts]  # omitted, or without VIPs
+        stopped = [id for id in outside if id in self._without or not self._runs_flip(id)]
+        running_outside = len(outside) - len(stopped)
+        witness_votes = int(cluster.witness_counts)
+        outside_votes = running_outside + witness_votes
         self._check_quorum(len(self.hosts) + outside_votes, stopped)
         has_quorum_alone = 1 + outside_votes >= cluster.quorum
+        return self._must_start_first(points, stopped, has_quorum_alone=has_quorum_alone)
+
+    def _must_start_first(
+        self, points: Collection[Point], stopped: list[str], *, has_quorum_alone: bool
+    ) -> bool:
+        """Return whether flip would place any of these data points elsewhere if its peers ran.
+
+        :raises CutoverFailed: starting this node first would not keep them here.
+        """
+        cluster = self.cluster
         placement = plan(cluster, stopped)
         # This host's data points that flip would place on a different server.
         moving = [
@@ -166,7 +178,7 @@ class CutoverScope:
         for system, datum, id in moving:
             # Without failback they stay, provided that this node can acquire them before its peers
             # run.
-            fails_back = cluster.systems[system].failback != math.inf
+            fails_back = cluster.systems[system].failback != math.inf  # a delay; infinite if off
             if fails_back or not has_quorum_alone:
                 raise CutoverFailed(
                     f"{datum} is on {self.me}, but flip would move it to {id}, which resets its"
@@ -221,12 +233,9 @@ def check_scripts(
         refusal names both.
     :raises CutoverFailed: one does not mention the cutover's interface, or there are doubts.
     """
-    # Name each with the files among its arguments; the other arguments may be secret.
-    scripts = dict.fromkeys(
-        " ".join((words[0], *filter(os.path.isfile, words[1:])))
-        for words in (*_role_commands(hooks, systems), *others)
-        if not any(map(_mentions_cutover, words))
-    )
+    commands = (*_role_commands(hooks, systems), *others)
+    unguarded = (words for words in commands if not any(map(_mentions_cutover, words)))
+    scripts = dict.fromkeys(map(_script_name, unguarded))
     refusals = []
     if scripts:
         refusals.append(
@@ -250,10 +259,11 @@ def check_unedited(config: Config) -> None:
     :raises CutoverFailed: the file has been edited since that run.
     :raises ConfigError: the state of that run is unreadable.
     """
-    state = stored(str(config.path), config.state_dir, str)
+    # The last argument would name new storage, but none is created here.
+    state = stored(str(config.path), config.state_dir, lambda: "")
     earlier = []  # the settings that the earlier run knew; the file must equal one of them
-    base = base_of(state)
-    if base and "cluster" in base:
+    base = base_of(state)  # the file as that run last accepted it
+    if base and "cluster" in base:  # not the minimal file with which a node joins
         earlier.append(base)
     if state.number:  # a revision has been committed
         earlier.append(decode(state.document).file)
@@ -276,6 +286,11 @@ def _role_commands(
             if setting.startswith(("on_acquire", "on_release", "keepalived_notify")):
                 # `argv` ends with the program, after any launcher or interpreter.
                 yield (hook.argv[-1], *(hook.arguments or ()))
+
+
+def _script_name(words: Sequence[str]) -> str:
+    """Return a program with the files among its arguments; the other arguments may be secret."""
+    return " ".join((words[0], *filter(os.path.isfile, words[1:])))
 
 
 def _mentions_cutover(word: str) -> bool:

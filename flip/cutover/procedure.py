@@ -5,8 +5,28 @@ first, and the new one starts there last, so that no standby sees a reason to ta
 is a barrier: a host publishes it, and continues when all have. Throughout, the *hold* keeps the
 VIPs working without a daemon. A rollback is the same procedure with the daemons exchanged.
 
+    step              an owner                               a standby
+    HELD              puts the hold in place                 prepares likewise, without VIPs
+    STANDBYS_STOPPED  mutes the VIPs of any other owners     stops the outgoing daemon
+    STOPPED           stops the outgoing daemon, unmutes
+    OWNERS_STARTED    announces, starts the incoming daemon
+    STARTED           waits until that serves                starts it, and waits likewise
+    DONE              pauses, and checks again               the same
+
+A rollback begins at STANDBYS_STOPPED, and skips a daemon that is already stopped or running.
+
+The cutover is *committed* once a host has seen that all are DONE, and has published FINISHED:
+
+    event                              before this host is DONE  after it  after a FINISHED
+    an interruption, or a new rival    rollback                  ignored   ignored
+    a peer publishes a failure         rollback                  rollback  ignored
+    a peer goes silent before DONE     rollback                  rollback  ignored
+
 A *rival* is a keepalived on a host that was omitted from the cutover. It shows itself by taking
-over VIPs once the old daemons have stopped, which causes a rollback.
+over VIPs once the old daemons have stopped.
+
+Work that is passed to `Cutover._attended` runs while this thread serves the peers and the
+neighbours, so it must not use the `CutoverPeers` or the `Advertisers`.
 """
 
 from __future__ import annotations
@@ -68,7 +88,7 @@ def vet(
     except FlipError as error:
         refused(error)
         reason = error.details if isinstance(error, CutoverFailed) else str(error)
-        peers.publish(_NO_STEP, reason)
+        peers.publish(_NO_STEP, reason)  # every later datagram repeats the reason
         deadline = clock() + NOTICE
         # Wait until every peer has been heard, and then repeat the refusal for the last of them.
         while peers.ips.keys() - peers.states.keys() and clock() < deadline:
@@ -77,6 +97,37 @@ def vet(
             peers.publish(_NO_STEP)
             serve(REPEAT)
         raise
+
+
+class _Rivals:
+    """The omitted hosts that have taken over VIPs, as their VRRP advertisements show.
+
+    :ivar taken: the IPs that each has taken, by the address of the host.
+    """
+
+    def __init__(self, advertisers: Advertisers) -> None:
+        self.taken: dict[str, set[str]] = {}
+        self._advertisers = advertisers
+        self._watching = False
+
+    def watch(self) -> None:
+        """Discard the advertisements so far. Call this once the old daemons have all stopped."""
+        self._advertisers.take()
+        self._watching = True
+
+    def collect(self) -> None:
+        """Record the senders of new advertisements, if `watch` has been called."""
+        if self._watching:
+            self.taken |= self._advertisers.take()
+
+    def check(self) -> None:
+        """Raise `CutoverFailed` if a rival has been recorded."""
+        if self.taken:
+            source, ips = next(iter(self.taken.items()))
+            raise CutoverFailed(
+                f"keepalived or another VRRP router still runs on {source}, and has taken over"
+                f" {few(sorted(ips))}. Stop it there, or include that host in the cutover."
+            )
 
 
 class Cutover:
@@ -113,15 +164,14 @@ class Cutover:
         self._new = new
         self._addresses = addresses
         self._points = scope.points(addresses)
-        self._first = first
+        self._must_serve_first = first
         self._timeout = timeout
         self._say = say
         self._confirm = confirm
         self._host = host or LinuxHost(peers.sock)
         self._clock = clock
         self._advertisers = Advertisers(scope.vips, clock)
-        self._vrrp_stopped = False  # whether every advertisement comes from an omitted host
-        self._rivals: dict[str, set[str]] = {}  # the VIPs that such hosts have taken, by address
+        self._rivals = _Rivals(self._advertisers)
         self._routes: set[str] = set()  # the routes and rules that flip must have too
         self._to_stop = {old}  # the daemons that may be running
         self._rolling_back = False
@@ -148,7 +198,12 @@ class Cutover:
         """Hold the VIPs and replace the daemon; roll back if anything fails."""
         try:
             self._hold(cleanup)
-            self._replace(self._old, self._new)
+            self._stop_in_turn(self._old)
+            self._poll(seconds=0)  # reads the old daemons' last advertisements
+            self._rivals.watch()
+            self._start_in_turn(self._new)
+            self._check_routes()
+            self._complete(DONE)
         except Exception as error:  # a bug must not leave the VIPs without a daemon either
             self._roll_back(error.details if isinstance(error, FlipError) else repr(error))
             if not isinstance(error, FlipError):
@@ -229,11 +284,11 @@ class Cutover:
             self._say(f"Keeping {few([address.ip for address in self._addresses])} up.")
         self._complete(HELD)
 
-    def _replace(self, old: ManagedDaemon, new: ManagedDaemon) -> None:
-        """Stop `old` and start `new`, in the order that this host's role requires."""
+    def _stop_in_turn(self, outgoing: ManagedDaemon) -> None:
+        """Stop a daemon on the standbys and then on the owners; return when all are STOPPED."""
         owner = bool(self._addresses)
         if not owner:
-            self._stop(old)
+            self._stop(outgoing)
         muted = ExitStack()
         try:
             # Of several owners, the last to stop would take over the VIPs of the others.
@@ -241,33 +296,30 @@ class Cutover:
                 self._mute(muted)
             self._complete(STANDBYS_STOPPED)
             if owner:
-                self._stop(old)
+                self._stop(outgoing)
         finally:
             self._attended(muted.close)  # before the barrier, so that the owners start together
         self._complete(STOPPED)
-        if not self._rolling_back:
-            # Discard the advertisements so far. Any later one is from a host outside the cutover.
-            self._poll(seconds=0)
-            self._advertisers.take()
-            self._vrrp_stopped = True
-        if not self._rivals:
+
+    def _start_in_turn(self, incoming: ManagedDaemon) -> None:
+        """Start a daemon on the owners and then on the standbys; check that it keeps serving."""
+        owner = bool(self._addresses)
+        if not self._rivals.taken:  # otherwise this would draw the traffic away from a rival
             self._host.announce()  # in case another owner could not be muted
         if owner:
-            self._start(new)
-            self._wait_until(partial(self._why_standbys_wait, new))
+            self._start(incoming)
+            self._wait_until(partial(self._why_standbys_wait, incoming))
         self._complete(OWNERS_STARTED)
         if not owner:
-            self._start(new)
-        self._wait_until(lambda: self._why_not_serving(new))
+            self._start(incoming)
+        self._wait_until(lambda: self._why_not_serving(incoming))
         self._complete(STARTED)
         self._settle()
-        self._wait_until(lambda: self._why_not_serving(new))
-        self._check_routes()
-        self._complete(DONE)
+        self._wait_until(lambda: self._why_not_serving(incoming))
 
     def _check_routes(self) -> None:
         """Fail if a route or rule exists only as the copy that the hold will remove."""
-        if self._rolling_back or not self._routes:
+        if not self._routes:
             return
         if lost := self._routes - self._attended(self._host.lasting_routes):
             raise CutoverFailed(
@@ -294,12 +346,13 @@ class Cutover:
 
     def _roll_back(self, reason: str) -> None:
         self._rolling_back = True
-        if self._vrrp_stopped:
-            self._rivals |= self._advertisers.take()
+        self._rivals.collect()
         self._peers.publish(ROLLBACK, reason)
         self._say(f"Rolling back: {reason}")
         try:
-            self._replace(self._new, self._old)
+            self._stop_in_turn(self._new)
+            self._start_in_turn(self._old)
+            self._complete(DONE)
         except FlipError as error:
             raise RollbackFailed(
                 f"{error.details} Check which daemon runs on each host, and start"
@@ -314,10 +367,11 @@ class Cutover:
             return
         self._say(f"Stopping {daemon.name}.")
         before = self._host.permanent_ips()
-        self._attended(daemon.is_running)  # identifies flip's process while it still answers
+        # Called for its side effect: it remembers flip's process while the socket still answers.
+        self._attended(daemon.is_running)
         self._keep_masqueraded()
         failure = self._run(daemon.stop)
-        if failure is not None and daemon.is_running():
+        if failure is not None and daemon.is_running():  # the failure is moot if it has exited
             raise CutoverFailed(failure)
         # Not abortable: a rollback must not begin while the daemon is still stopping.
         running = f"{daemon.name} still runs after '{shlex.join(daemon.stop)}'"
@@ -325,7 +379,9 @@ class Cutover:
         self._to_stop.discard(daemon)
         self._host.remove(self._scope.present())
         lost = before - self._host.permanent_ips() - self._scope.vips.keys()
-        if lost and not self._rolling_back and not isinstance(daemon, FlipDaemon):
+        # Only a cutover to flip can miss an address; on the way back, flip's file is the reference.
+        flip_takes_over = not self._rolling_back and not isinstance(daemon, FlipDaemon)
+        if lost and flip_takes_over:
             raise CutoverFailed(
                 f"{daemon.name} also served {few(sorted(lost))}, which flip's configuration lacks."
             )
@@ -358,20 +414,23 @@ class Cutover:
     def _why_standbys_wait(self, daemon: ManagedDaemon) -> str | None:
         """Return why the standbys must not start their daemon yet, or None if they may.
 
-        They wait until it serves here, unless it cannot without them and need not be `first`.
+        They normally wait until it serves here.
         """
-        needs_standbys = not self._first and daemon.needs_peers(self._points)
-        return None if needs_standbys else self._why_not_serving(daemon)
+        if self._must_serve_first:
+            return self._why_not_serving(daemon)
+        if daemon.needs_peers(self._points):
+            return None  # it cannot serve until they have started
+        return self._why_not_serving(daemon)
 
     def _why_not_serving(self, daemon: ManagedDaemon) -> str | None:
         """Return why a daemon does not serve this host's VIPs yet, or None if it does."""
         if not daemon.is_running():
             raise CutoverFailed(f"{daemon.name} has exited. Check its log.")
         present = self._scope.present()
-        missing = {vip.ip for vip in self._addresses} - {vip.ip for vip in present}
-        missing_points = self._points - self._scope.points(present)
-        missing |= {datum for _system, datum in missing_points}
-        missing -= self._taken_by_rivals()
+        missing_ips = {vip.ip for vip in self._addresses} - {vip.ip for vip in present}
+        missing_data = {datum for _system, datum in self._points - self._scope.points(present)}
+        # One set of names for the message; a data point is often named after its IP.
+        missing = (missing_ips | missing_data) - self._taken_by_rivals()
         absent = f"{daemon.name} has not added {few(sorted(missing))}" if missing else None
         return daemon.awaited(self._points) or absent
 
@@ -382,7 +441,7 @@ class Cutover:
         """
         vips = self._scope.vips
         systems = set()
-        for ips in self._rivals.values():
+        for ips in self._rivals.taken.values():
             for ip in ips:
                 system, _ = vips[ip]
                 systems.add(system)
@@ -411,7 +470,11 @@ class Cutover:
             self._pause(2 * REPEAT)
 
     def _complete(self, step: int) -> None:
-        """Publish a step, and wait until the other hosts have completed it too."""
+        """Publish a step, and wait until the other hosts have completed it too.
+
+        A peer that rolls back has a higher number than any forward step, but is never taken to be
+        ahead: it has published a failure, for which `_check_aborted` raises first.
+        """
         self._check_aborted()
         peers = self._peers
         step = step + self._step_offset
@@ -419,33 +482,28 @@ class Cutover:
         while True:
             self._check_aborted()
             behind = {id for id, state in peers.states.items() if state.step < step}
-            if not self._rolling_back and self._peer_has_finished():
-                return  # that host has heard the last step of a command that has died since
+            if not self._rolling_back and self._is_committed():
+                return  # all were DONE, even one whose last datagram never arrived here
             if self._rolling_back:  # it continues without the commands that have died
                 behind.difference_update(peers.silent())
             if not behind:
                 return
             self._poll(REPEAT)
 
-    def _peer_has_finished(self) -> bool:
+    def _is_committed(self) -> bool:
+        """Return whether a peer has seen that all hosts are DONE."""
         return any(state.step == FINISHED for state in self._peers.states.values())
 
     def _check_aborted(self) -> None:
-        """Fail if this or another command has given up. Nothing aborts a rollback."""
-        peers = self._peers
+        """Fail if the cutover must be rolled back; the module's docstring has the table."""
         if self._rolling_back:
-            return
-        if self.interrupted and peers.own.step < DONE:  # afterwards, a peer may have finished
-            raise CutoverFailed("The command was interrupted.")
-        if self._vrrp_stopped and peers.own.step < DONE:
-            self._rivals |= self._advertisers.take()
-        if self._rivals:
-            source, ips = next(iter(self._rivals.items()))
-            raise CutoverFailed(
-                f"keepalived or another VRRP router still runs on {source}, and has taken over"
-                f" {few(sorted(ips))}. Stop it there, or include that host in the cutover."
-            )
-        if self._peer_has_finished():  # all hosts were DONE, so later failures do not count
+            return  # nothing aborts a rollback
+        if self._peers.own.step < DONE:  # afterwards, a peer may have committed the cutover
+            if self.interrupted:
+                raise CutoverFailed("The command was interrupted.")
+            self._rivals.collect()
+        self._rivals.check()
+        if self._is_committed():
             return
         self._check_peers()
         if lost := self._lost_peers():

@@ -21,6 +21,9 @@ ADD_MEMBERSHIP = 1  # PACKET_ADD_MEMBERSHIP
 UNICAST = 3  # PACKET_MR_UNICAST
 MEMBERSHIP = struct.Struct("=iHH8s")  # packet_mreq: interface, type, length, MAC address
 PLACE = struct.Struct("=16sI")  # in6_pktinfo and ipv6_mreq: an address and an interface index
+_MOST_READS = READ  # frames per socket in one call
+_FRAME_SIZE = SIZE  # bytes to read of a frame; enough for all the fields that matter
+_ANCILLARY_SIZE = SIZE  # bytes for the `PLACE` that comes with a solicitation
 _IPV4_SIZE = 4  # bytes of a packed address
 _IPV6_SIZE = 16
 
@@ -40,7 +43,7 @@ class NeighbourResponder:
         numbers = {name: socket.if_nametoindex(name) for name in interfaces}
         self._names = {number: name for name, number in numbers.items()}
         self._arp = cleanup.enter_context(HostSockets().arp())
-        listen_to_arp(self._arp, True)
+        listen_to_arp(self._arp, listening=True)
         self.socks = [self._arp]
         # Without this, a network card would drop the frames for a virtual MAC with its macvlan.
         for name, mac in {(name, mac) for (name, _), mac in macs.items()}:
@@ -65,7 +68,7 @@ class NeighbourResponder:
         """Reply to the queued questions."""
         for sock in self.socks:
             with suppress(OSError):  # nothing is queued, or a reply is lost and asked for again
-                for _ in range(READ):  # limited, so that a flood cannot stall the command
+                for _ in range(_MOST_READS):  # limited, so that a flood cannot stall the command
                     if sock is self._arp:
                         self._answer_arp()
                     else:
@@ -77,22 +80,32 @@ class NeighbourResponder:
             if len(ip) == _IPV4_SIZE:
                 frame = frames.gratuitous_request(mac, ip)
             else:
-                frame = frames.unsolicited_advertisement(mac, ip, forwards(name))
+                is_router = forwards(name)
+                frame = frames.unsolicited_advertisement(mac, ip, is_router)
             with suppress(OSError):  # the next daemon announces it too
                 self._arp.sendto(frame, (name, 0))
 
     def _answer_arp(self) -> None:
-        frame, (name, *_) = self._arp.recvfrom(SIZE)
-        if read_arp(frame) is None:
+        frame, (name, *_) = self._arp.recvfrom(_FRAME_SIZE)
+        if read_arp(frame) is None:  # it is malformed
             return
-        *_, operation, asker, asker_ip, _, ip = ARP.unpack_from(frame)
+        # An ARP packet ends with its operation, the sender's MAC and IP, and the target's.
+        *_formats, operation, asker_mac, asker_ip, _target_mac, ip = ARP.unpack_from(frame)
         mac = self._macs.get((name, ip))
         is_question = operation == frames.REQUEST and asker_ip != ip  # not an announcement
         if mac is not None and is_question:
-            self._arp.sendto(frames.arp(frames.REPLY, mac, ip, asker, asker_ip, asker), (name, 0))
+            reply = frames.arp(
+                frames.REPLY,
+                mac=mac,
+                sender=ip,
+                target_mac=asker_mac,
+                target=asker_ip,
+                broadcast=asker_mac,  # the frame's destination: only the host that has asked
+            )
+            self._arp.sendto(reply, (name, 0))
 
     def _answer_solicitation(self, sock: socket.socket) -> None:
-        message, ancillary, _, (asker, *_) = sock.recvmsg(SIZE, SIZE)
+        message, ancillary, _, (asker, *_) = sock.recvmsg(_FRAME_SIZE, _ANCILLARY_SIZE)
         # The source :: marks duplicate address detection, which gets no reply.
         if len(message) < ADVERTISEMENT.size or not ancillary or asker == "::":
             return

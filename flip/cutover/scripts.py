@@ -35,7 +35,7 @@ SCRIPT_USERS = "Move flip.json away and import again with --script-users"
 class ScriptComparison:
     """Compares the programs of this node with the scripts of the keepalived that it replaces.
 
-    :param running: None if that is vippy.
+    :param running: None if the old daemon is not keepalived, or its process cannot be read.
     :param installed: its scripts; None if they are unknown.
     """
 
@@ -44,13 +44,17 @@ class ScriptComparison:
     ) -> None:
         self._config = config
         self._systems = [config.systems[name] for name in config.me.systems]
-        # `_environ` is None only for vippy. A script whose `check` is None is a notify script.
+        self._replaces_keepalived = running is not None
         self._environ = None if running is None else running.environ
         self._installed = installed
+        # A script whose `check` is None is a notify script.
         self._scripts = () if installed is None else installed.scripts
 
     def check_failovers(self) -> None:
         """Check that no script is known to rely on keepalived. Call this before any is run.
+
+        A health check relies on it if it starts it, or stops it in order to fail over instead of
+        failing. A notify script must not start it. `doubts` has the cases that are not certain.
 
         :raises CutoverFailed: one is.
         """
@@ -87,6 +91,7 @@ class ScriptComparison:
         The keyword is "" for a state hook, which keepalived does not have.
         """
         imported = programs_of(system, self._config.id)
+        # The path of a setting ends with keepalived's keyword, such as "notify_master".
         programs = {key: (str(path[-1]), program) for key, path, program in imported}
         for key, hook in (("on_acquire", system.on_acquire), ("on_release", system.on_release)):
             if hook:
@@ -97,6 +102,13 @@ class ScriptComparison:
         self, service: Rehearsal, as_root: Callable[[], Rehearsal], say: Callable[[str], None]
     ) -> None:
         """Check that the service can start, and that it fails no check which keepalived passes.
+
+        A check that fails in the service is accepted only if it fails for the old daemon too:
+
+            the old daemon has                    the check is accepted if
+            scripts with its command or name      one of those fails now
+            no script, but may test the same      it also fails as root
+            neither                               never
 
         :param as_root: stands in for the old daemon where that has no script to run.
         :raises CutoverFailed: it cannot, or it does.
@@ -155,7 +167,7 @@ class ScriptComparison:
 
     def _notified(self, system: System) -> Iterator[tuple[str, str, str]]:
         """Yield the hook key, the name and the former user of the programs that keepalived runs."""
-        keepalived_is_unreadable = self._installed is None and self._environ is not None
+        keepalived_is_unreadable = self._replaces_keepalived and self._installed is None
         for key, (keyword, program) in self._programs(system).items():
             argv = self._argv(program)
             if keyword and keepalived_is_unreadable:
@@ -183,7 +195,10 @@ class ScriptComparison:
         )
 
     def _may_be_watched(self, check: Check) -> bool:
-        """Return whether the old daemon may test the same as a check, without a script."""
+        """Return whether the old daemon may test the same as a check, without a script.
+
+        keepalived does so for the processes and interfaces that it tracks, which are `watched`.
+        """
         if self._installed is None or check.kind == "link":
             return True
         return not self._installed.watched.isdisjoint((check.name, _unnumbered(check.name)))
@@ -210,23 +225,31 @@ class ScriptComparison:
             hook = find_hook(name, base=config.path.parent, hook_dir=config.hook_dir, path=path)
         except HookNotFound:
             return (name, *arguments)
-        directory, base = os.path.split(hook.argv[-1])  # the name of a link may matter to it
+        # `argv` ends with the program, after any interpreter. Resolve only its directory, because a
+        # program may behave differently under the name of a symbolic link.
+        directory, base = os.path.split(hook.argv[-1])
         return (os.path.join(os.path.realpath(directory), base), *arguments)
 
 
 def _doubts(argv: tuple[str, ...], notifies: bool) -> Iterator[str]:
-    """Yield the statements that name keepalived, unless `check_failovers` decides on them."""
-    found = effects(argv)
+    """Yield the statements that name keepalived, unless `check_failovers` decides on them.
+
+    Each result is a place and what happens to keepalived there, such as "FILE:LINE tests it".
+    """
+    analysis = effects(argv)  # of the command, and of the scripts that it calls
+    # What each statement does to keepalived, by its script and its index there. Any statement that
+    # may have an effect and names keepalived "may control" it, unless more is known.
     verbs = {
-        (source, at): "may control"
-        for source, at in found.active
-        if may_concern(source.commands[at])
+        (script, index): "may control"
+        for script, index in analysis.active
+        if may_concern(script.commands[index])
     }
-    verbs |= {(mention.source, mention.at): mention.verb for mention in mentions(found)}
-    for (source, at), verb in verbs.items():
+    verbs |= {(mention.source, mention.at): mention.verb for mention in mentions(analysis)}
+    for (script, index), verb in verbs.items():
         undecided = verb in ("tests", "may control") or (notifies and verb == "stops")
-        if undecided and guard_status(source.statements, at) is None:
-            yield f"{source.location(source.statements[at]) or argv[0]} {verb} it"
+        # A statement is guarded if the script exits just before it when FLIP_NODE is set.
+        if undecided and guard_status(script.statements, index) is None:
+            yield f"{script.location(script.statements[index]) or argv[0]} {verb} it"
 
 
 def _unnumbered(name: str) -> str:

@@ -3,6 +3,13 @@
 systemd kills the *jobs*, the processes that the daemon's scripts have left running, and it follows
 the dependencies between the daemon's unit and other services. Neither is visible in the daemon's
 configuration. `processes` are always the daemon's directories in /proc.
+
+keepalived's processes form this tree:
+
+    main process
+      runner           also keepalived, such as its VRRP process
+        script         still running, with its own children
+      job              left by a script that has ended, and adopted by the main process
 """
 
 from __future__ import annotations
@@ -21,7 +28,8 @@ from flip.programs import queue
 from flip.units.systemd import Systemd
 
 PROC = Path("/proc")
-# The settings by which another unit starts the daemon or stops with it, by their inverse property.
+# The ways in which another unit starts the daemon or stops with it. If that unit has the setting
+# Wants=keepalived.service (a value here), systemd lists it in keepalived's WantedBy (the key).
 INCOMING = {
     "WantedBy": "Wants",
     "RequiredBy": "Requires",
@@ -38,6 +46,7 @@ PROPERTIES = ",".join(("MainPID", "KillMode", *INCOMING, *STOPPED_BY, *STARTS))
 ATTEMPTS = 5  # to move jobs that fork or exit meanwhile
 GLANCE = 0.2  # seconds between two looks at a running script
 STARTED = 19  # the position of the start time in /proc/PID/stat, after the name
+_SCRIPT_TIMEOUT = queue.TIMEOUT  # seconds after which flip ends a notify script
 _PARENT = 1  # the position of the parent's process ID there
 
 
@@ -109,15 +118,16 @@ def check_scripts_end(processes: Collection[Path], sleep: Callable[[float], None
 
 def _await_script(pid: str, sleep: Callable[[float], None]) -> None:
     words = os.fsdecode((PROC / pid / "cmdline").read_bytes()).rstrip("\0").split("\0")
-    # The reader of a notify_fifo never ends, and flip does not run it.
+    # keepalived passes its notify_fifo as the last argument to the script that reads it. That one
+    # never ends, and flip does not run it.
     while not Path(words[-1]).is_fifo() and (stat := _stat(pid)):
         age = _uptime() - int(stat[STARTED]) / os.sysconf("SC_CLK_TCK")
-        if age > queue.TIMEOUT:
+        if age > _SCRIPT_TIMEOUT:
             name = " ".join((words[0], *filter(os.path.isfile, words[1:])))
             raise CutoverFailed(
                 f"A script of keepalived has run for {age:.0f} s (process {pid}, {name})."
                 f" It would end with keepalived, and flip ends scripts after"
-                f" {queue.TIMEOUT:g} s. On every host, make it start its service with"
+                f" {_SCRIPT_TIMEOUT:g} s. On every host, make it start its service with"
                 " systemctl or &. Then start the service in that way here."
             )
         sleep(GLANCE)
@@ -162,12 +172,12 @@ def _jobs(main: str, daemon_pids: Collection[str]) -> Iterator[int]:
     for pid in filter(str.isdigit, os.listdir(PROC)):
         if pid != main and _control_group(PROC / pid) == group and (stat := _stat(pid)):
             parents[pid] = stat[_PARENT]
-    # A process is a job unless its eldest ancestor below the main process is one of the daemon's.
     for pid in parents:
-        eldest = pid
-        while parents[eldest] in parents:
-            eldest = parents[eldest]
-        if eldest not in daemon_pids:
+        # Climb to the top of its branch, just below the main process: a runner, or else a job.
+        top = pid
+        while parents[top] in parents:
+            top = parents[top]
+        if top not in daemon_pids:
             yield int(pid)
 
 

@@ -1,9 +1,13 @@
 """Keeps a VIP the source address of an interface that has no other, such as a gateway's uplink.
 
-Linux then takes a source from a different interface. For IPv4, that is the first global address of
-the host, so the VIP gets a copy on `lo`, which is listed first. The copy expires unless it is
-renewed, because `lo` does not vanish with this process. For IPv6, it is the best of all addresses
-that are not deprecated, so the VIP's copy on the cutover's interface must not be.
+Say that eth1 has only the VIP 203.0.113.5, and eth0 has 10.0.0.1. While no daemon has the VIP on
+eth1, Linux would send through eth1 from 10.0.0.1, and get no replies.
+
+- For IPv4, Linux falls back on the host's first global address. The VIP therefore gets a copy on
+  `lo`, which is listed first. Only one address can be first, so only one VIP gets a copy. It
+  expires unless it is renewed, because `lo` does not vanish with this process.
+- For IPv6, Linux picks the best address that is not deprecated. `hold` therefore does not deprecate
+  the VIP's copy on the cutover's interface.
 """
 
 from __future__ import annotations
@@ -32,12 +36,14 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
     def place(address: Address) -> tuple[int, int]:
         """Return the index of the real link of an address, and its IP version."""
         link = table.links[address.interface]
+        # Such a macvlan, flip's by its name or keepalived's by its MAC, counts as its parent.
         has_virtual_mac = is_macvlan(link.name) or link.mac.startswith(VRRP_MACS)
         number = link.lower if has_virtual_mac and link.lower else link.number
         return number, address.version
 
     vips = set(addresses)
     links = table.links
+    # Leave out the interfaces that only hold addresses, such as `lo` and dummies.
     usable = [
         address
         for address in table.addresses
@@ -51,8 +57,9 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
 def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
     """Return the VIPs that are sources under keepalived, but not under flip.
 
-    See the shared addresses of `flip.kernel.addressing.sources`. The hold treats them as keepalived
-    does.
+    An address of the host on `lo` or a dummy is *shared*: flip leaves it the source on every link
+    without an address, instead of a /32 VIP. keepalived does not, and neither does the hold. This
+    is unrelated to the yielding of R12. It changes `table`, by telling it which IPs are VIPs.
     """
     sources = table.order.sources
     sources.expect({address.ip for address in addresses})
@@ -60,8 +67,8 @@ def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
         address.ip
         for address in only_sources(table, addresses)
         if address.version == 4  # keepalived deprecates a /128 too
-        and address.prefix == 32
-        and not table.addresses[address].marked
+        and address.prefix == 32  # a VIP with a subnet stays the source
+        and not table.addresses[address].marked  # flip has not added it itself
         and sources.has_shared(table.links[address.interface], address.version)
     ]
 

@@ -29,8 +29,9 @@ _VERSION_2 = 0x21
 _VERSION_3 = 0x31
 _LARGEST_PACKET = 65536  # bytes
 _MOST_READS = 1000  # packets in one call, so that a flood cannot stall the command
-# A socket filter (classic BPF) that passes only VRRP. Each instruction has its operation, the
-# number of instructions to skip if a comparison holds and if it does not, and its operand.
+# A socket filter (classic BPF) that passes VRRP, and any IPv4 packet with an authentication header.
+# Each instruction has its operation, the number of instructions to skip if a comparison holds and
+# if it does not, and its operand.
 FILTER = [
     (LOAD, 0, 0, ETHERTYPE),
     (EQUAL, 0, 2, 0x86DD),  # IPv6?
