@@ -1,4 +1,13 @@
-"""The service that ``twistd flip`` runs: a node with real sockets, processes and disks."""
+"""The service that ``twistd flip`` runs: a node with real sockets, processes and disks.
+
+``flip restart`` replaces the process in these steps:
+
+1. `ProcessRestart` checks the request, and calls `_restart_process`, which stops the reactor.
+2. `_stop` stops the node, which leaves a *ticket* for the next run in `next_ticket`. If the ticket
+   `keeps`, the node has not released its resources, and the next run adopts them.
+3. As the interpreter exits, `reexec` blocks the stop signals, calls `_state_for_next_run`, and
+   executes the original command line. A blocked signal stays pending until the next run handles it.
+"""
 
 from __future__ import annotations
 
@@ -113,8 +122,9 @@ class Daemon(MultiService):
         self._realtime_denial: str | None = None  # why real-time priority was denied
         self._state_dir = config.state_dir
         running_hooks = RunningHooks(config.state_dir / "hooks")
+        # The previous run has left these descriptors open for this one; hooks must not get them.
         reexec.set_inheritable(ticket.descriptors if ticket else (), inheritable=False)
-        muted = ticket.muted_hooked if ticket else None
+        muted = ticket.muted_hooked if ticket else None  # the VIPs of `ip_up` that it had muted
         # For the VIPs that the hook `ip_up` adds. Hooks find this part through FLIP_GATE.
         self._hooked = HookedAddresses(
             reactor, random.Random(), config, partial(_kernel, reactor), muted
@@ -123,7 +133,9 @@ class Daemon(MultiService):
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
         stored: AcceptorState | None = None
         if consensus_state is None:
-            loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), {}, {})
+            loaded = ActiveConfig(
+                config, hooks, tuple(map(stretch, config.keys)), file={}, shared={}
+            )
         else:
             loaded, stored = consensus_state
         disk = StateDirectory(config.state_dir)
@@ -133,9 +145,9 @@ class Daemon(MultiService):
             rng=random.SystemRandom(),
             wall=time.time,
             disk=disk,
-            sync=self._in_thread,
-            write=WriteThreads(reactor).run,
-            in_thread=self._in_thread,
+            sync=self._in_thread,  # durable writes
+            write=WriteThreads(reactor).run,  # writes of the state database
+            in_thread=self._in_thread,  # other blocking work
             host=LocalHost(str(config.path)),
             runner=runner,
             kernel=partial(_kernel, reactor),
@@ -150,28 +162,7 @@ class Daemon(MultiService):
             crash_source=partial(_crash_source, reactor),
         )
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
-        restart = ProcessRestart(
-            node,
-            # `node.restart` and `node.parts` exist only after the start, hence the lambdas.
-            lambda check: node.restart.prepare(check),
-            self._restart_process,
-            self._in_thread,
-            no_restart,
-            disk,
-            node.acceptor_store,
-        )
-        extra_commands: dict[str, Command] = {
-            "apply": node.config_commands.apply,
-            "config": node.config_commands.config,
-            "plan": node.config_commands.plan,
-            "first-revision": node.config_commands.first_revision,
-            "revisions": history.answer,
-            "drop-key": node.config_commands.drop_key,
-            # `move_command` imports its module, which must wait for the first request.
-            "move": lambda request: node.move_command.commit(request),
-            "move-progress": lambda request: node.move_command.progress(request),
-            "restart": restart,
-        }
+        extra_commands = self._extra_commands(disk, history, no_restart)
         # The node registers in the first directory that commands search, if there is one.
         registry = next(iter(directories(os.environ, os.geteuid())), None)
         self.control = ControlService(
@@ -190,11 +181,39 @@ class Daemon(MultiService):
             lambda code, message, subject="": node.parts.alarms.set(code, message, subject),
         )
 
+    def _extra_commands(
+        self, disk: StateDirectory, history: RevisionHistory, no_restart: str | None
+    ) -> dict[str, Command]:
+        """Return the control commands that reconfigure or restart the node, by request name."""
+        node = self.node
+        restart = ProcessRestart(
+            node,
+            # `node.restart` and `node.parts` exist only after the start, hence the lambdas.
+            prepare=lambda check: node.restart.prepare(check),
+            replace=self._restart_process,
+            in_thread=self._in_thread,
+            unsupported=no_restart,
+            disk=disk,
+            acceptor_store=node.acceptor_store,
+        )
+        return {
+            "apply": node.config_commands.apply,
+            "config": node.config_commands.config,
+            "plan": node.config_commands.plan,
+            "first-revision": node.config_commands.first_revision,
+            "revisions": history.answer,
+            "drop-key": node.config_commands.drop_key,
+            # `move_command` imports its module, which must wait for the first request.
+            "move": lambda request: node.move_command.commit(request),
+            "move-progress": lambda request: node.move_command.progress(request),
+            "restart": restart,
+        }
+
     def privilegedStartService(self) -> None:
         """Do the setup that may need root, after daemonizing and before --uid takes effect."""
         self._prepared = True
         self._output.start()  # after the fork, and before its thread could inherit real-time
-        realtime.precede()
+        realtime.precede()  # a larger CPU share for this session, with or without real-time
         self._realtime_denial = realtime.enter(self.node.config.realtime)
         super().privilegedStartService()
 
@@ -352,16 +371,20 @@ class Daemon(MultiService):
         self._reactor.callLater(0, self._stop_reactor)  # after the response has been queued
 
     def _state_for_next_run(self) -> str | None:
-        """Return the encoded restart ticket, or None if this process should exit instead."""
+        """Return the encoded restart ticket, or None if this process should exit instead.
+
+        Without a ticket, the process is still replaced, and the next run starts afresh.
+        """
         ticket = self.node.next_ticket
         if self._signals.stop_signalled:
             if ticket is None or not ticket.keeps:
                 return None
             # The resources are still here: the next run has to release them before it exits.
+            # The signal is blocked now, so it stays pending across the `exec`.
             signal.raise_signal(signal.SIGTERM)
         reexec.set_inheritable(ticket.descriptors if ticket else (), inheritable=True)
         config = self.node.config
-        state_dir = str(leave_state(config))
+        state_dir = str(leave_state(config))  # moves the state, if the next run looks elsewhere
         if ticket is not None:
             ticket = replace(ticket, state_dir=state_dir, id=config.id)
         return encode_ticket(ticket)
@@ -378,7 +401,10 @@ class Daemon(MultiService):
 
 
 def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> RemoteGuard:
-    """Return the lease watchdog, imported lazily because only exclusive systems need it."""
+    """Return the lease watchdog, imported lazily because only exclusive systems need it.
+
+    :param longest: the longest hook timeout of those systems, in seconds.
+    """
     from flip.guard.daemon import RemoteGuard
     from flip.guard.device import LinuxWatchdog, device_path
     from flip.guard.fencing import DeviceAccess
@@ -389,17 +415,23 @@ def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> 
     arguments = [config.id, lock]  # of the watchdog's process
     if config.realtime:
         arguments.append(str(config.realtime))
+    # `daemon` is the PID of the daemon for which a watchdog holds the lock; this is the daemon.
+    guard_lock = GuardLock(
+        lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None
+    )
+    device = DeviceAccess(
+        LinuxWatchdog(str(config.state_dir)), partial(device_path, environ=os.environ)
+    )
     return RemoteGuard(
         reactor,
+        # Starts the process. After startup it writes no bytecode, in case the disk is frozen.
         lambda received, lost: ProcessLink(
             reactor, arguments, os.environ, received, lost, writes_bytecode=not reactor.running
         ),
         runner,
-        GuardLock(lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None),
+        guard_lock,
         longest,
-        DeviceAccess(
-            LinuxWatchdog(str(config.state_dir)), partial(device_path, environ=os.environ)
-        ),
+        device,
     )
 
 
