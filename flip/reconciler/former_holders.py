@@ -119,6 +119,7 @@ class FormerHolders:
         exclusive = _exclusive(before) if ended or self._holders else set()
         former = self._holders
         self._holders = {}
+        self._examined = {}  # the earlier examinations did not cover the slots that are added here
         for id in self._roster.others:
             holder = former.get(id, FormerHolder())
             added = {

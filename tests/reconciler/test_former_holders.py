@@ -121,3 +121,22 @@ class ReleaseTests(FormerHoldersCase):
         self.assert_blocked("d0", "d1")
         self.publish(EXCLUSIVE, d1=Phase.RELEASING)
         self.assert_blocked("d1")
+
+
+class SecondChangeTests(FormerHoldersCase):
+    """One change has made d0 exclusive, and its wait has ended. The next one does so for d1."""
+
+    def test_peer_that_follows_first_and_claims_nothing_does_not_block(self):
+        description = larger(3, 2)
+        systems = description["cluster"]["system"]
+        systems["rest"] = systems["ip"] | {"data": ["d1"]}
+        systems["ip"] |= {"data": ["d0"], "exclusive": True}
+        for server in description["servers"].values():
+            server["systems"] = ["ip", "rest"]
+        halfway = validated(description)
+        self.publish(PLAIN, d0=Phase.HELD)
+        self.holders.switch(halfway)
+        self.publish(halfway)
+        self.publish(EXCLUSIVE)
+        self.holders.switch(EXCLUSIVE)
+        self.assert_blocked()
