@@ -275,6 +275,8 @@ class Quarantine:
     def gave_up(self, datum: str, error: str) -> None:
         """Enter quarantine after too many `alive` failures, if a peer can take over."""
         if self._can_yield():
+            if isinstance(self.state.stage, Free):
+                self._follow_edited_hooks()  # an earlier edit must not end this quarantine
             self.given_up[datum] = error
             self._vanished.discard(datum)
             self._feed(GaveUp(ExclusionCause.ALIVE_FAILED, datum, self._holds_any()))
@@ -300,6 +302,7 @@ class Quarantine:
         self._losses[datum] = times, now
         self._feed(QuarantineEvent.VANISHED)
         if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
+            self._follow_edited_hooks()  # an earlier edit must not end this quarantine
             verb = "stopped working" if self._system.units else "disappeared"
             self.given_up[datum] = f"{verb} {times} times"
             self._vanished.add(datum)
@@ -345,10 +348,7 @@ class Quarantine:
         if isinstance(stage, Free):
             tick = QuarantineTick(system.retry_after, steady=False, served=False, disturbs=False)
             self._become(step(self.state, tick, now))
-        elif (version := _checksum(self._system, self._hooks)) != self._version:
-            self._version = version
-            self._feed(QuarantineEvent.HOOKS_CHANGED)
-        else:
+        elif not self._follow_edited_hooks():
             failed = self._failed(system)
             losses = (self._losses[datum] for datum in failed if datum in self._losses)
             last_loss = max((time for _, time in losses), default=None)
@@ -361,6 +361,15 @@ class Quarantine:
                 disturbs=any(map(self._served, system.data)),
             )
             self._become(step(self.state, tick, now))
+
+    def _follow_edited_hooks(self) -> bool:
+        """Forget the failures of hooks whose files have changed since; return whether they have."""
+        version = _checksum(self._system, self._hooks)
+        if version == self._version:
+            return False
+        self._version = version
+        self._feed(QuarantineEvent.HOOKS_CHANGED)
+        return True
 
     def _step(self, input: Input) -> QuarantineState:
         return step(self.state, input, self._clock.seconds())

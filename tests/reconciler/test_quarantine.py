@@ -148,6 +148,12 @@ class QuarantineTests(ReconcilerTestCase):
         self.pass_time(RETRY + 1)
         assert_that(self.eligible(), equal_to(True))
 
+    def test_change_before_the_failure_does_not_end_the_quarantine(self) -> None:
+        self.program.write_text("#!/bin/sh\nexit 1\n")
+        self.give_up()
+        self.pass_time(RETRY + 1)
+        assert_that(self.eligible(), equal_to(False))
+
     def test_recovery_from_a_different_fault_ends_it_only_once(self) -> None:
         self.give_up()
         found = []
