@@ -59,16 +59,24 @@ def carries_over(old: Acquisition, new: Acquisition) -> bool:
     A hook may depend on anything in its config. For the provider only the resulting addresses
     count, and it moves an address itself if the detected interface is not the named one.
     """
-    if old.members != new.members or (old.provided and not new.provided):
+    if old.members != new.members:
+        return False
+    if old.provided and not new.provided:
         return False  # the provider maintains an address until its own release
     if old.service != new.service:
         return False  # only the recorded hook knows what to stop
-    if old.service and not new.provided:
+    has_units = bool(old.service)
+    if has_units and not new.provided:
         return True  # units do not receive the config
     if old.config == new.config:
         return True
     if not old.provided:
-        return False
+        return False  # a hook has acquired it, and may depend on what has changed
+    return _same_addresses(old, new)
+
+
+def _same_addresses(old: Acquisition, new: Acquisition) -> bool:
+    """Return whether the provider makes the same addresses of two configs for the same members."""
     before = _place(old.config)
     after = _place(new.config)
     interfaces = {before["interface"], after["interface"]} - {None}
@@ -94,7 +102,7 @@ def _shared_settings(system: System) -> object:
 
 
 def _guarding(system: System) -> object:
-    """Return the settings that select the guard of an exclusive system."""
+    """Return what decides whether the kernel, a process or a device ends an expired lease."""
     return system.provider, system.guarded, system.fence
 
 
@@ -131,10 +139,13 @@ def _place(config: str) -> Mapping[str, Any]:
 
 
 def _address(member: str, place: Mapping[str, Any]) -> object:
-    """Return the prefix length, label and virtual MAC that an address really has."""
+    """Return a value that differs if two places give a member a different address.
+
+    That is the prefix length, label and virtual MAC that the address really has.
+    """
     address = host(member)
     if address is None:
-        return place
+        return place  # it is no address, so any difference counts
     bits = 8 * len(address.packed)
     prefix = min(address.prefix or place["prefix"] or bits, bits)
     label = place["label"] if bits == 32 else None  # only IPv4 addresses have labels

@@ -1,6 +1,7 @@
 """Alarms for a configuration mismatch (R7) and for a system without a healthy node.
 
-The reconciler owns both. They only report: neither affects the placement.
+The reconciler owns both. They decide nothing, but the memory of the mismatch alarm also carries the
+state of its `MismatchWatch` across a graceful restart, and that does affect the placement.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from flip.log import Logger, few
 from flip.process.memories import Memory
 from flip.reconciler.candidates import Candidates, PlacementMode
 from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.mismatch import ROLLOUT as ROLLOUT
-from flip.reconciler.mismatch import VACANCY as VACANCY
+from flip.reconciler.mismatch import ROLLOUT as ROLLOUT  # released under this name
+from flip.reconciler.mismatch import VACANCY as VACANCY  # released under this name
 from flip.reconciler.mismatch import MismatchWatch
 from flip.reconciler.system import SystemReconciler
 from flip.wire.eligibility import EligibilityState
@@ -34,6 +35,7 @@ _log = Logger()
 class MismatchMemory(Memory, frozen=True):
     """The state of `ConfigMismatchAlarm` under one configuration.
 
+    :ivar since: since when the configurations agree; None during a mismatch.
     :ivar due: when the time for a rollout ends.
     """
 
@@ -50,8 +52,9 @@ class NoHealthyNodeMemory(Memory, frozen=True):
 
 
 class ConfigMismatchAlarm:
-    """An alarm that is raised while a configuration mismatch persists; it decides nothing.
+    """An alarm that is raised while a configuration mismatch persists.
 
+    :param raised: called when a mismatch begins to persist; unused if `watch` is given.
     :param watch: the watch whose findings it reports. Without it, the alarm makes its own from
         `clock` and `raised`, and `switch`, `update` and `stop` drive that.
     :ivar alarm: the alarm message; empty while all nodes run the same configuration.
@@ -131,13 +134,12 @@ class ConfigMismatchAlarm:
 
     def _prevailing(self) -> tuple[int, list[str]]:
         """Return the prevailing revision, or 0 for a file, and the nodes known not to run it."""
-        view = self._cluster_view
-        ranks = {id: rank for id in view.ranks.differing() if (rank := view.ranks.of(id))}
-        ranks[self._me] = view.ranks.own
-        prevailing = max(ranks, key=ranks.__getitem__)
-        return view.ranks.revision_of(prevailing), sorted(
-            id for id in ranks if ranks[id] < ranks[prevailing]
-        )
+        ranks = self._cluster_view.ranks
+        rank_of = {id: rank for id in ranks.differing() if (rank := ranks.of(id))}
+        rank_of[self._me] = ranks.own
+        prevailing = max(rank_of, key=rank_of.__getitem__)
+        outdated = sorted(id for id in rank_of if rank_of[id] < rank_of[prevailing])
+        return ranks.revision_of(prevailing), outdated
 
     def _describe(self) -> str:
         differing = sorted(self._cluster_view.ranks.differing())

@@ -154,8 +154,8 @@ class _RunKind(NamedTuple):
 class RunTimes(defaultdict[tuple[str, bool], Durations]):
     """The histograms of hook durations by event and success, and the latest time per resource.
 
-    :ivar failed: by program, the data points for which `alive` has failed since it last worked,
-        each with the members that it had then.
+    :ivar failed: by program, the data points for which `alive` has failed since any `alive` of
+        the system last succeeded, each with the members that it had then.
     """
 
     def __init__(self) -> None:
@@ -225,9 +225,16 @@ def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
     if holding.repair is ServiceRepair.NONE:
         return alive.without_service if hook.provided else None
     if holding.repair is ServiceRepair.RESTART and hook.units:
-        program = hook.program._replace(arguments=(RESTART, *hook.units))
-        return alive._replace(hook=hook._replace(service=program) if hook.provided else program)
+        return alive._replace(hook=_restarting(hook))
     return alive
+
+
+def _restarting(hook: Hook) -> Hook:
+    """Return an `alive` hook that restarts its units instead of starting them."""
+    program = hook.program._replace(arguments=(RESTART, *hook.units))
+    if hook.provided:
+        return hook._replace(service=program)  # the provider still maintains the VIPs
+    return program
 
 
 def _failed(failure: Failure) -> HookFailed:
@@ -411,8 +418,10 @@ class Attempts:
         if call.datum not in table.system.points:
             return True
         current = table.alive(call.datum)
+        if current.timeout > call.timeout:
+            return True
         # A shorter timeout cures nothing, and only `_begin` sets `undo`, so neither counts.
-        return current != call._replace(timeout=min(call.timeout, current.timeout), undo=None)
+        return current != call._replace(timeout=current.timeout, undo=None)
 
     async def down(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `down`."""
@@ -421,16 +430,13 @@ class Attempts:
         outcome = self._after_down(holding, error)
         # A resource for which `alive` has never worked may be absent although `down` fails.
         never_live = outcome is AttemptResult.FAILED and holding.phase is not None and holding.fresh
-        # A built-in hook fails only if the resource is present, and a service that failed to start
-        # may have left a part behind, such as a mount.
-        if (
-            never_live
-            and error is not None
-            and self._suggests_absent(error)
-            and not (is_own(call.hook) or call.hook.service)
-        ):
-            return await self._resolve_never_live(datum, holding)
-        return outcome
+        if not never_live or error is None or not self._suggests_absent(error):
+            return outcome
+        if is_own(call.hook):
+            return outcome  # a built-in hook fails only if the resource is present
+        if call.hook.service:
+            return outcome  # a service that failed to start may have left a part, such as a mount
+        return await self._resolve_never_live(datum, holding)
 
     def _after_down(self, holding: Holding, error: HookFailed | None) -> AttemptResult:
         """Classify the result of `down`; a failed release under a claim is to be retried."""
@@ -438,12 +444,11 @@ class Attempts:
             return AttemptResult.GONE
         if self._stopped:
             return AttemptResult.UNDECIDED
-        if holding.phase is None:
-            retry_cleanup = holding.cleaning and holding.failures < CLEANING_ATTEMPTS
-            # The cleanup of a superseded data point is never given up, because it may be active.
-            if not (retry_cleanup or holding.superseded):
-                return AttemptResult.GONE
-        return AttemptResult.FAILED
+        if holding.phase is not None or holding.superseded:
+            return AttemptResult.FAILED  # the resource may be active, so this is never given up
+        if holding.cleaning and holding.failures < CLEANING_ATTEMPTS:
+            return AttemptResult.FAILED
+        return AttemptResult.GONE  # nothing claims it, so the failing cleanup is given up
 
     async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
         """Run a hook; return its failure, or None on success."""
@@ -471,7 +476,7 @@ class Attempts:
         guarded = self._resource_table.system.exclusive
         self._starting[call.datum] = kill if guarded else starting.cancel
         result = await starting
-        abandoned = self._starting.pop(call.datum, None) is None
+        abandoned = self._starting.pop(call.datum, None) is None  # `abandon` removes the entry
         if abandoned and isinstance(result, HookFailed):
             raise CancelledError()
         return result
@@ -491,6 +496,7 @@ class Attempts:
         succeeded = isinstance(ended, HookResult)
         self.durations[call.event, succeeded].add(seconds)
         if isinstance(ended, HookResult):
+            # It was live already (held, or kept from a previous run), or was never acquired here.
             redundant = holding.phase is Phase.HELD or holding.kept or not holding.recorded
             self.durations.succeeded(call, ended.duration, redundant=redundant)
             holding.hook_succeeded()

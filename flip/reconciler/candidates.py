@@ -28,7 +28,9 @@ class PlacementMode(enum.Enum):
 class Candidates(NamedTuple):
     """The nodes that are selected for placement, and the placement mode.
 
-    :ivar servers: the nodes that may be assigned data points; if empty, owners keep theirs.
+    :ivar servers: the nodes that may be assigned data points. If there are none, owners keep
+        theirs, unless the mode is `RELEASE`.
+    :ivar way: the placement mode.
     :ivar nobody_fit: whether every node has reported that it cannot serve.
     """
 
@@ -55,6 +57,7 @@ def candidates(
     checks or links are the cause, moving resources does not help, and `all_unfit` selects the
     behaviour. An excluded node is never a candidate.
 
+    :param all_unfit: the setting, which is the value of a `PlacementMode`.
     :param penalties: by node; a node that is not listed has none.
     """
     for best in (EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.DRAINED):
@@ -63,16 +66,15 @@ def candidates(
             return Candidates(least_penalized(servers, penalties))
     if not states or EligibilityState.UNKNOWN in states.values():
         return Candidates(frozenset())  # wait for the first health check result
-    all_nodes = frozenset(
-        id for id, state in states.items() if state is not EligibilityState.EXCLUDED
-    )
-    if not all_nodes:
-        return Candidates(all_nodes, PlacementMode.RELEASE, nobody_fit=True)
-    if EligibilityState.UNFIT not in states.values():
-        return Candidates(all_nodes, nobody_fit=True)
+    # Every node is now FAILING (its hooks, for example), UNFIT (its health) or EXCLUDED.
+    broken = frozenset(id for id, state in states.items() if state is not EligibilityState.EXCLUDED)
+    if not broken:
+        return Candidates(broken, PlacementMode.RELEASE, nobody_fit=True)
+    if EligibilityState.UNFIT not in states.values():  # all of them are FAILING, and keep trying
+        return Candidates(broken, nobody_fit=True)
     if all_unfit == "release":
         return Candidates(frozenset(), PlacementMode.RELEASE, nobody_fit=True)
-    return Candidates(all_nodes, PlacementMode(all_unfit), nobody_fit=True)
+    return Candidates(broken, PlacementMode(all_unfit), nobody_fit=True)
 
 
 def replicates(id: str, state: EligibilityState, penalty: int, chosen: Candidates) -> bool:
@@ -96,7 +98,8 @@ def keeps_replica(
     :param peers: the other nodes' claims on the data point.
     :param claimed: whether the node itself claims it.
     """
-    if state is EligibilityState.FIT:
+    is_demoted = state is EligibilityState.FIT  # `replicates` excludes a fit node only by penalty
+    if is_demoted:
         return claimed and not any(peers.get(id) is Phase.HELD for id in chosen.servers)
     stays = chosen.way is PlacementMode.STAY and state is not EligibilityState.EXCLUDED
     return stays and (claimed or not peers)

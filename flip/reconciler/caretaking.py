@@ -13,6 +13,20 @@ A node is *outdated* while a present peer runs a different configuration of a hi
 An outdated node learns what is *unchanged* from a *summary* of the newest configuration
 (`flip.reconciler.newest_config`). Its gossiped fingerprint is called its *comparison*. Versions of
 flip that send no summaries know nothing of caretakers, and never give way to one.
+
+A caretaker *passes over* every present peer that is not its partner: it places the data points as
+if that peer were down. The first matching row says whether it also *overrules* the peer's claims,
+that is, takes them as no reason to yield:
+
+    the peer                                         overruled  because
+    has claims that this node cannot read            no         its release would go unseen
+    ranks no higher than this node                   yes        it is no more up to date
+    sends no summaries                               no         it would not give way
+    has a comparison, and can serve (`_can_serve`)   no         it is a better caretaker
+    any other                                        yes        it serves no better
+
+Overruling never starts a second owner: this node still waits until the peer has released (R2). On
+the peer, `Precedence` decides on that release, when it sees this node's claim.
 """
 
 from __future__ import annotations
@@ -36,19 +50,34 @@ NOBODY: frozenset[str] = frozenset()  # an empty set of nodes or of data points
 
 
 class ViewFacts(Protocol):
-    """What R7 reads from the `ClusterView`, which documents these members."""
+    """What R7 reads from the `ClusterView`."""
 
     ranks: ConfigRanks
     newest: NewestConfig
 
-    def servers(self, system: str) -> tuple[str, ...]: ...
-    def eligibility_state(self, id: str, system: str) -> EligibilityState: ...
-    def able_to_serve(self, system: str) -> frozenset[str]: ...
-    def candidates(self, system: str) -> Candidates: ...
-    def candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]: ...
-    def present_claimants(self, system: str, datum: str) -> Mapping[str, Phase]: ...
-    def unknown_claims(self, system: str) -> Mapping[str, Phase | None]: ...
-    def held_by(self, id: str, system: str) -> list[str]: ...
+    def servers(self, system: str) -> tuple[str, ...]:
+        """Return the servers of a system, in the order of the configuration."""
+
+    def eligibility_state(self, id: str, system: str) -> EligibilityState:
+        """Return the eligibility state of any node, even if it is absent."""
+
+    def able_to_serve(self, system: str) -> frozenset[str]:
+        """Return the present nodes that are fit, returned or drained."""
+
+    def candidates(self, system: str) -> Candidates:
+        """Return the nodes that may be assigned data points, whatever their configuration."""
+
+    def candidates_among(self, system: str, ids: Set[str]) -> frozenset[str]:
+        """Return the nodes that would be candidates if the system had no servers but `ids`."""
+
+    def present_claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
+        """Return the known claims of present peers on a data point."""
+
+    def unknown_claims(self, system: str) -> Mapping[str, Phase | None]:
+        """Return the present peers whose claims are unknown, each with None."""
+
+    def held_by(self, id: str, system: str) -> list[str]:
+        """Return the data points that a peer is known to hold."""
 
 
 class Ability(enum.IntEnum):
@@ -61,6 +90,11 @@ class Ability(enum.IntEnum):
 
 class Duty(NamedTuple):
     """What this outdated node does in one system.
+
+    The sets of peers are empty unless it is a caretaker. `broken` is a subset of `overruled`, and
+    both `overruled` and `unyielding` are subsets of `passed_over`. `Precedence.contest` reads them:
+    this node claims what an `overruled` peer holds, counts a `broken` peer's claim as a vacancy,
+    and makes no claim on what an `unyielding` peer holds.
 
     :ivar data: the data points that it may acquire.
     :ivar caretaker: whether no up-to-date server can serve. Otherwise `data` are replicas.
@@ -84,9 +118,11 @@ NO_DUTY = Duty()
 
 def ability(state: EligibilityState) -> Ability:
     """Return how well a node in an eligibility state can serve."""
-    if state < EligibilityState.FAILING:
+    if state < EligibilityState.FAILING:  # fit, returned or drained
         return Ability.ABLE
-    return Ability.BROKEN if state <= EligibilityState.UNFIT else Ability.NONE
+    if state <= EligibilityState.UNFIT:  # failing or unfit
+        return Ability.BROKEN
+    return Ability.NONE  # unknown or excluded
 
 
 def virtual_mac(system: System, datum: str) -> str | None:
@@ -123,6 +159,7 @@ class Caretaking:
         """Return whether this node counts on a peer's configuration to allow an acquisition."""
         duty = self.duty_for(system, datum)
         if duty.caretaker:
+            # Only its partners share the data points; no peer of a higher rank is counted on.
             return record.member not in duty.passed_over
         # Without a mismatch, a lower version has the same digest, and so the same placement.
         return rank(record) >= self._ranks.own or not self._ranks.differing()
@@ -143,7 +180,9 @@ class Caretaking:
     def passed_over(self, system: str) -> frozenset[str]:
         """Return the peers that this node stands in for, because they acquire nothing."""
         duty = self.duty(system)
-        return duty.passed_over if duty.caretaker else self._ranks.behind()
+        if duty.caretaker:
+            return duty.passed_over
+        return self._ranks.behind()  # the lower-ranked peers; none while a rollout is awaited
 
     def stand_ins(self, system: str) -> frozenset[str]:
         """Return the nodes that would be candidates without the peers that are `passed_over`."""
@@ -190,7 +229,8 @@ class Caretaking:
         partners = {id for id in peers if self._is_partner(id, system)}
         # A lower `Ability` is a better one.
         best = min(self.ability(id, system) for id in (self._roster.me, *partners))
-        if any(self._can_serve(id, system, best) for id in self._newest.up_to_date_servers(system)):
+        up_to_date = self._newest.up_to_date_servers(system)
+        if any(self._can_serve(id, system, best) for id in up_to_date):
             # No caretaker is needed, but unchanged replicas wait for no peer.
             is_replicated = self._config.systems[system].type not in ONE_OWNER
             return Duty(data, caretaker=False) if is_replicated else NO_DUTY
@@ -205,16 +245,18 @@ class Caretaking:
         :param best: the best ability among this node and its partners.
         """
         # Only the versions of flip that send summaries give way to a caretaker.
-        yielding = frozenset(filter(self._newest.has_summaries, passed_over))
+        with_summaries = frozenset(filter(self._newest.has_summaries, passed_over))
         overruled = frozenset(id for id in passed_over if self._is_overruled(id, system, best))
         broken = NOBODY
         if best is Ability.ABLE:
             broken = frozenset(
-                id for id in overruled & yielding if self.ability(id, system) is not Ability.ABLE
+                id
+                for id in overruled & with_summaries
+                if self.ability(id, system) is not Ability.ABLE
             )
-        unyielding = frozenset(
-            id for id in passed_over - yielding if not self._ranks.is_outdated(id)
-        )
+        # The other versions still give way to a configuration that ranks above their own.
+        ranks_below_me = self._ranks.is_outdated
+        unyielding = frozenset(id for id in passed_over - with_summaries if not ranks_below_me(id))
         return Duty(
             data,
             caretaker=True,
@@ -234,14 +276,18 @@ class Caretaking:
     def _can_serve(self, id: str, system: str, best: Ability) -> bool:
         """Return whether a peer that is ahead serves at least as well as the best caretaker.
 
-        A broken peer of an earlier version counts, because it would not give way.
+        A broken peer does if no caretaker is able, or if its version would not give way to one.
+
+        :param best: the best ability among this node and its partners.
         """
-        needs_ability = best is Ability.ABLE and self._newest.has_summaries(id)
-        worst_accepted = Ability.ABLE if needs_ability else Ability.BROKEN
-        return self.ability(id, system) <= worst_accepted
+        peer_ability = self.ability(id, system)
+        if peer_ability is Ability.BROKEN:
+            gives_way = best is Ability.ABLE and self._newest.has_summaries(id)
+            return not gives_way
+        return peer_ability is Ability.ABLE
 
     def _is_overruled(self, id: str, system: str, best: Ability) -> bool:
-        """Return whether a peer's claims are no reason for this caretaker to yield."""
+        """Return whether this caretaker overrules a peer, by the table at the top of this file."""
         if self._roster[id].claims is None:
             return False  # its claims are unreadable, so this node would not see it release
         if not self._ranks.outranked_by((id,)):

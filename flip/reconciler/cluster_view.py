@@ -47,8 +47,8 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 
 
 def decision_fields(record: Record | None) -> object:
-    """Return the fields of a record that affect the decisions for many data points."""
-    comparing = record and (record.features, record.comparisons)
+    """Return a value that differs if a record's change affects decisions on many data points."""
+    comparing = None if record is None else (record.features, record.comparisons)
     return _eligibility(record), rank_if_known(record), comparing
 
 
@@ -101,15 +101,32 @@ OBSTRUCTED = RivalClaims(
 )
 
 
+class _ObstacleSource(NamedTuple):
+    """The arguments of one call of `ClusterView.add_obstacle`."""
+
+    obstacle: Obstacle
+    concerns: Callable[[str], bool]
+    always: bool
+
+
 class ClusterView:
     """The roster, indexed for the reconciler.
+
+    A *node* may be this one; a *peer* never is. Every cache is cleared by `_configure`, and by:
+
+        cache                           depends on                        cleared in
+        `_states`, `_candidates`        presence, `_eligibility`, moves,  `_clear_eligibility`
+                                        newcomers and reservations
+        `_tie_losers`                   the peers' ranks                  `learn`
+        `_unknown_claims`, and those    any record, and the summary       `_clear_derived`
+        of `caretaking`, `precedence`
 
     :param reachable: by peer, whether it answered this node's last probe.
     :ivar caretaking: who may acquire while configurations differ (R7).
     :ivar precedence: who must then give way.
     :ivar version: increases with every change to a peer or to the configuration.
     :ivar yielded: the data points that this node must leave to a peer without gossip (R12). An
-        obstacle must concern their systems.
+        obstacle must concern their systems. `flip.addresses.yielding` maintains the set.
     """
 
     def __init__(
@@ -123,6 +140,7 @@ class ClusterView:
         self.cohosts = Cohosts(self._active, is_local, self.present_claimants)
         self.ranks = ConfigRanks(config, roster)
         self.newest = NewestConfig(config, roster, self.ranks)
+        # These two read only `ranks` and `newest` while they are constructed.
         self.caretaking = Caretaking(config, roster, self)
         self.precedence = Precedence(config, roster, self, self.caretaking)
         self.version = 0
@@ -134,8 +152,7 @@ class ClusterView:
         self._unknown = set(roster.others)
         self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
         self._reserved: set[str] = set()  # the systems from which all peers count as excluded
-        # The arguments of each call of `add_obstacle`.
-        self._obstacles: list[tuple[Obstacle, Callable[[str], bool], bool]] = []
+        self._obstacles: list[_ObstacleSource] = []
         self._claim_observers: list[Callable[[str, list[str]], None]] = []
         self._configure(config)
 
@@ -161,11 +178,12 @@ class ClusterView:
             for member in rest
         }
         self._grouped = {name for name, _ in self._group}  # the systems that have groups
-        self._states: dict[str, Mapping[str, EligibilityState]] = {}  # cached until one changes
-        self._candidates: dict[str, Candidates] = {}  # cached together with `_states`
-        self._outranked_peers: dict[str, frozenset[str]] = {}  # cached until a peer's rank changes
-        # The results of `unknown_claims`, cached until any node changes.
-        self._wildcards: dict[str, dict[str, Phase | None]] = {}
+        self._states: dict[str, Mapping[str, EligibilityState]] = {}
+        self._candidates: dict[str, Candidates] = {}
+        self._tie_losers: dict[str, frozenset[str]] = {}
+        self._unknown_claims: dict[str, dict[str, Phase | None]] = {}
+
+    # Inputs, obstacles and caches
 
     def switch(self, config: Config) -> list[Point]:
         """Apply the new configuration, which the roster already uses.
@@ -201,21 +219,25 @@ class ClusterView:
         :param concerns: returns whether `obstacle` may currently apply to a system.
         :param always: also apply it to replicated systems, where peers' claims never conflict.
         """
-        self._obstacles.append((obstacle, concerns, always))
+        self._obstacles.append(_ObstacleSource(obstacle, concerns, always))
 
     def on_claims_changed(self, observer: Callable[[str, list[str]], None]) -> None:
         """Call `observer` with a system and the data points on which a peer's claim has changed."""
         self._claim_observers.append(observer)
 
     def reserve(self, system: str, reserved: bool) -> None:
-        """Set whether all peers count as excluded from a system, whatever they advertise."""
+        """Set whether all peers count as excluded in `eligibility_states` and `candidates`.
+
+        The owner of a term reserves its system, because a peer that returns looks eligible until it
+        has learned of that term (R11). Queries that read a peer's record ignore the reservation.
+        """
         if reserved != (system in self._reserved):
             self._reserved ^= {system}
             self._clear_eligibility()
 
     def uniform(self, system: str) -> bool:
         """Return whether the system's data points with equal `claimants` have equal `rivals`."""
-        obstructed = any(concerns(system) for _, concerns, _ in self._obstacles)
+        obstructed = any(source.concerns(system) for source in self._obstacles)
         return not obstructed and system not in self._grouped
 
     def obstacle(self, system: str, datum: str) -> str | None:
@@ -241,7 +263,7 @@ class ClusterView:
             return []
         self.version += 1
         if rank_if_known(change.record) != rank_if_known(change.record_before):
-            self._outranked_peers.clear()
+            self._tie_losers.clear()
         if change.record is not None and change.member in self._newcomers:
             self._newcomers.remove(change.member)
             self._clear_eligibility()
@@ -280,7 +302,7 @@ class ClusterView:
         """Discard what depends on any node's record, or on the summary."""
         self.caretaking.clear_cache()
         self.precedence.clear_cache()
-        self._wildcards.clear()
+        self._unknown_claims.clear()
 
     def _index(self, id: str, system: str, data: list[str], phases: Mapping[str, Phase]) -> None:
         """Record a peer's current claims on the given data points."""
@@ -294,6 +316,8 @@ class ClusterView:
                     del index[datum]
         for observer in self._claim_observers:
             observer(system, data)
+
+    # Eligibility: which nodes can serve
 
     def servers(self, system: str) -> tuple[str, ...]:
         """Return the servers of a system, in the order of the configuration."""
@@ -315,7 +339,10 @@ class ClusterView:
         return states
 
     def eligibility_state(self, id: str, system: str) -> EligibilityState:
-        """Return the eligibility state of any node for a system, even if it is absent."""
+        """Return the eligibility state of any node for a system, even if it is absent.
+
+        That is the state that its record advertises, corrected for a move and for a role check.
+        """
         record = self._roster[id].record
         state = eligibility_state(record, system)
         if system in self._failbacks(record):
@@ -335,8 +362,9 @@ class ClusterView:
     def _failbacks(self, record: Record | None) -> list[str]:
         """Return the systems in which the target of a move already counts as eligible.
 
-        Until it activates the revision, the data point could otherwise move to a third node. R7
-        delays the handover to the target, but only if the digests differ.
+        The target advertises itself as returned until it activates the revision, so the data point
+        could otherwise move to a third node. Counting it early is safe only while its digest
+        differs, because R7 then delays the handover until the target can acquire.
         """
         config = self._config
         if not config.failbacks or record is None or record.config_digest == config.digest:
@@ -439,26 +467,25 @@ class ClusterView:
     def is_lost(self, system: str, id: str) -> bool:
         """Return whether a server that held data points no longer serves them.
 
-        It is absent, leaving or broken, or it is unsure of them, as after a crash.
+        It is absent, leaving or broken, or it is up to date but unsure of them, as after a crash.
         """
         if id not in self._servers.get(system, ()):
             return False
         claims = (self._roster[id].claims or NO_CLAIMS).get(system, {})
-        if (
-            self.ranks.planning()
-            and id not in self.ranks.differing()
-            and Phase.UNSURE in claims.values()
-        ):
+        is_up_to_date = self.ranks.planning() and id not in self.ranks.differing()
+        if is_up_to_date and Phase.UNSURE in claims.values():
             return True
         if id in self.candidates(system).servers:
             return False
         state = self.eligibility_states(system).get(id, EligibilityState.EXCLUDED)
         return state >= EligibilityState.FAILING and state is not EligibilityState.UNKNOWN
 
-    def unclaimed(self, system: str) -> Iterator[str]:
-        """Yield the data points of a system that no present node serves, or is about to.
+    # Claims: which nodes do serve
 
-        An outdated peer does not act on an unsure claim.
+    def unclaimed(self, system: str) -> Iterator[str]:
+        """Yield the data points of a system on which no present node has a claim.
+
+        The unsure claim of an outdated peer does not count, because that peer does not act on it.
         """
         own_claims = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
         outdated = set(filter(self.ranks.is_outdated, self.ranks.differing()))
@@ -498,12 +525,15 @@ class ClusterView:
         return {id: phase for id, phase in claimants.items() if id not in absent}
 
     def claims(self, system: str, datum: str) -> dict[str, Phase | None]:
-        """Return present peers' claims on a data point; None marks a peer with unknown claims."""
+        """Return present peers' claims on a data point; None marks a peer with unknown claims.
+
+        A claim on a member of a group counts for the group; of several, the most blocking does.
+        """
         phases: dict[str, Phase | None] = dict(self.present_claimants(system, datum))
         for member in self._members.get((system, datum), ()):
             for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):
-                    phases[id] = max(phase, phases.get(id) or phase, key=STRENGTH.index)
+                    phases[id] = _more_blocking(phase, phases.get(id))
         if self._unknown:
             return phases | self.unknown_claims(system)
         return phases
@@ -518,10 +548,10 @@ class ClusterView:
 
     def unknown_claims(self, system: str) -> dict[str, Phase | None]:
         """Return the present peers of a system whose claims are unknown."""
-        claims = self._wildcards.get(system)
+        claims = self._unknown_claims.get(system)
         if claims is None:
             unknown = self.unknown()
-            claims = self._wildcards[system] = {
+            claims = self._unknown_claims[system] = {
                 id: None for id in self._possible_servers(system) if id in unknown
             }
         return claims
@@ -533,6 +563,8 @@ class ClusterView:
         if newer is None:
             return listed
         return (*listed, *(id for id in newer.servers if id not in listed and id in self._roster))
+
+    # Conflicts: whose claim prevails
 
     def rivals(self, system: str, datum: str) -> RivalClaims:
         """Summarize the peers' claims on a data point by phase and configuration rank."""
@@ -566,19 +598,24 @@ class ClusterView:
 
     def _later(self, system: str) -> frozenset[str]:
         """Return the peers over which this node wins when both claim a data point at once."""
-        peers = self._outranked_peers.get(system)
-        if peers is None:
-            servers = self._servers[system]
-            me = self._roster.me
-            later_servers = servers[servers.index(me) :] if me in servers else ()
-            ranks = {id: self.ranks.of(id) for id in self._roster.others}
-            peers = self._outranked_peers[system] = frozenset(
-                id
-                for id, rank in ranks.items()
-                if rank
-                and (rank < self.ranks.own or (rank == self.ranks.own and id in later_servers))
-            )
-        return peers
+        if system not in self._tie_losers:
+            self._tie_losers[system] = self._find_tie_losers(system)
+        return self._tie_losers[system]
+
+    def _find_tie_losers(self, system: str) -> frozenset[str]:
+        """Return the peers of a lower rank, and those of the same rank that are later servers."""
+        servers = self._servers[system]
+        me = self._roster.me
+        later_servers = servers[servers.index(me) :] if me in servers else ()
+        own_rank = self.ranks.own
+        losers = set()
+        for id in self._roster.others:
+            peer_rank = self.ranks.of(id)
+            if peer_rank is None:
+                continue
+            if peer_rank < own_rank or (peer_rank == own_rank and id in later_servers):
+                losers.add(id)
+        return frozenset(losers)
 
     def contenders(self, system: str) -> list[str]:
         """Return the peers of a system that are present, reachable and not leaving."""
@@ -594,6 +631,8 @@ class ClusterView:
     def obstacle_rivals(self, system: str, datum: str) -> RivalClaims:
         """Return the `rivals` of a data point considering only obstacles, not peers' claims."""
         return NO_RIVALS if self.obstacle(system, datum) is None else OBSTRUCTED
+
+    # Handovers: whether this node may release
 
     def ready(self, id: str, system: str, datum: str) -> bool:
         """Return whether a peer can take over a data point now, or already holds it.
@@ -613,10 +652,16 @@ class ClusterView:
         state = eligibility_state(record, system)
         if state is EligibilityState.UNKNOWN:
             return holds  # it acquires nothing until its first health check completes
-        spare = state is not EligibilityState.FIT or bool(self.penalty(id, system))
-        if spare and state < EligibilityState.FAILING and id not in self.stand_ins(system):
-            return holds  # drained, returned or demoted: the placement is about to change
+        if self._has_better_rival(id, system, state):
+            return holds  # the placement is about to change
         return record.status == Status.ACTIVE or holds
+
+    def _has_better_rival(self, id: str, system: str, state: EligibilityState) -> bool:
+        """Return whether a peer is drained, returned or demoted, and a better node can serve."""
+        is_first_choice = state is EligibilityState.FIT and not self.penalty(id, system)
+        if is_first_choice or state >= EligibilityState.FAILING:
+            return False
+        return id not in self.stand_ins(system)
 
     def waits_for_voters(self, system: str) -> bool:
         """Return whether this node hands a system over only if the voters can grant a new lease.
@@ -628,18 +673,26 @@ class ClusterView:
         return self.eligibility_state(self._config.id, system) < EligibilityState.FAILING
 
     def replaced(self, system: str, datum: str) -> bool:
-        """Return whether this node may release a replica: unless broken, it waits for a new one."""
+        """Return whether a replica has been replaced, or needs no replacement to be released."""
         me = self._roster.me
         claims = self.claimants(system, datum)
         others = self.candidates(system).servers - {me}
-        waits = bool(others) and me in self.able_to_serve(system)
-        return not waits or any(claims.get(id) is Phase.HELD for id in others)
+        if not others or me not in self.able_to_serve(system):
+            return True  # no node will replace it, or it does not work anyway
+        return any(claims.get(id) is Phase.HELD for id in others)
 
     def _leaves(self, id: str) -> bool:
         record = self._roster[id].record
         return record is not None and record.status == Status.LEAVING
 
 
+def _more_blocking(phase: Phase, other: Phase | None) -> Phase:
+    """Return whichever of two claims blocks more; `other` is None if there is only one."""
+    return phase if other is None else max(phase, other, key=STRENGTH.index)
+
+
 def _eligibility(record: Record | None) -> object:
     """Return the fields of a record on which `eligibility_states` depends."""
-    return record and (record.status, record.ineligible, record.standings, record.roles)
+    if record is None:
+        return None
+    return record.status, record.ineligible, record.standings, record.roles

@@ -3,6 +3,12 @@
 The *rank* of a configuration is its version and then its digest. A node is *outdated* while a
 present peer with a different digest outranks it. Otherwise it is up to date, or *planning*: it may
 act on its own placement. `ClusterView` keeps the `ConfigRanks` current.
+
+`ahead`, `planning` and `outdated_among` consider only different digests, because equal ones give
+the same placement. `is_outdated` and `outranked_by` compare the ranks alone, with this node's.
+
+The version of a file is its `config_version`. That of a revision is `ABOVE_FILES` plus its number,
+so that it outranks the files.
 """
 
 from __future__ import annotations
@@ -64,7 +70,8 @@ class ConfigRanks:
     """The rank of each member's configuration, compared with this node's.
 
     :ivar own: the rank of this node's configuration.
-    :ivar mismatch: the course of the present mismatch; only `apply` advances it.
+    :ivar mismatch: the course of the present mismatch; `apply` advances it. Assigning to
+        `mismatch_persists` sets its stage directly.
     """
 
     def __init__(self, config: Config, roster: Roster) -> None:
@@ -153,7 +160,8 @@ class ConfigRanks:
     def is_converging(self) -> bool:
         """Return whether the nodes that differ can be expected to agree without an operator.
 
-        They fetch a revision, or each activates the same file that it was restarted with.
+        They fetch a revision, or each activates the same file that it was restarted with. A node
+        reports the fingerprints of the file that it runs, and of one that it has yet to activate.
         """
         if self._config.revision:
             return True
@@ -178,22 +186,27 @@ class ConfigRanks:
         return {member.id: rank(member.record) for member in present if member.record}
 
     def ahead(self) -> set[str]:
-        """Return the present peers whose configuration ranks above this node's."""
+        """Return the present peers with a different digest that rank above this node."""
         return {id for id in self.differing() if self.outranked_by((id,))}
 
     def behind(self) -> frozenset[str]:
         """Return the present peers whose configuration ranks below this node's, and that know it.
 
         One with this node's digest knows it only if a different configuration outranks its own.
-        Peers that are merely slightly later in activating a revision are not included.
+        If this node has the rank (3, A), a peer with (1, A) is behind only while a third node has a
+        rank such as (2, B). A peer with (2, B) is behind in any case.
         """
         differing = self.differing()
-        if not differing or (self._config.revision and not self.mismatch_persists):
+        if not differing:
             return frozenset()
+        if self._config.revision and not self.mismatch_persists:
+            return frozenset()  # the peers may merely be slightly later in activating the revision
         ranks = self._present_ranks()
-        rival = max((ranks[id] for id in differing if id in ranks), default=self.own)
+        top_differing = max((ranks[id] for id in differing if id in ranks), default=self.own)
         return frozenset(
-            id for id, peer_rank in ranks.items() if peer_rank < self.own and peer_rank <= rival
+            id
+            for id, peer_rank in ranks.items()
+            if peer_rank < self.own and peer_rank <= top_differing
         )
 
     def is_outdated(self, id: str) -> bool:
@@ -205,7 +218,7 @@ class ConfigRanks:
         return any((self.of(id) or self.own) > self.own for id in ids)
 
     def planning(self) -> bool:
-        """Return whether no present peer's configuration outranks this node's."""
+        """Return whether this node is up to date: no peer is `ahead` of it."""
         if self._planning is None:
             self._planning = not self.outranked_by(self.differing())
         return self._planning

@@ -55,7 +55,7 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
         or cannot serve (R7), or is a non-candidate with an unsure claim (R4); or is a
         caretaker that will hand the data point over to this one (R7).
     :param permitted: a quorum of lease voters has granted the data point; or no lease is required,
-        and every potential rival knows of this node's claim.
+        and this node need not wait for potential rivals to learn of an idle claim.
     :param heir_ready: the next owner can take over now or already holds the data point. In a
         replicated system: releasing this replica leaves no avoidable gap.
     """
@@ -95,6 +95,7 @@ def decide(now: Situation) -> Step:
         return Step.RELEASE
     if now.outranked and now.phase in (Phase.TAKING, Phase.HELD):
         return Step.WITHDRAW if idle_claim else Step.RELEASE
+    # From here on, every claim but an idle one is permitted, and needs no `ASK` before `TAKE`.
     return _BY_PHASE[now.phase](now)
 
 
@@ -117,10 +118,12 @@ def _without_claim(now: Situation) -> Step:
 
 
 def _taking(now: Situation) -> Step:
-    if now.begun and now.wanted:
-        return Step.TAKE
-    if not now.wanted or not (now.planning or now.started):
+    if not now.wanted:
         return Step.RELEASE if now.started else Step.WITHDRAW
+    if now.begun:
+        return Step.TAKE  # the resource may be live already, so waiting would prevent nothing
+    if not now.planning and not now.started:
+        return Step.WITHDRAW  # an outdated node begins no acquisition (R7)
     # If two nodes have both started, the assigned owner continues; it waits for a holder.
     return Step.REST if now.blocked else _take(now)
 

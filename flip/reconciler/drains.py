@@ -50,18 +50,23 @@ class DrainState(msgspec.Struct, frozen=True):
         )
 
     def configured(self, resources: Resources) -> DrainState:
-        """Return the result of a start or a change, given the resources of the node's systems."""
-        predecessors = origins(self.resources, resources)
-        # A system is drained if it continues a drained one. If it continues none, it is drained if
-        # its name was, or the whole node is.
-        drained = {
-            name
-            for name, former in predecessors.items()
-            if not self.systems.isdisjoint(former or (name,)) or (self.node and not former)
-        }
-        removed = self.systems.difference(resources, *predecessors.values())
+        """Return the result of a start or a change, given the resources of the node's systems.
+
+        A system *continues* itself or, after a rename, split or merger, those whose resources it
+        takes. If the drained "web" is renamed to "www", then "www" is drained, and "web" is not.
+        """
+        predecessors = origins(self.resources, resources)  # by system, those that it continues
+        drained = {name for name, former in predecessors.items() if self._covers(name, former)}
+        continued = {origin for former in predecessors.values() for origin in former}
+        removed = self.systems.difference(resources, continued)
         removed_resources = {name: self.resources[name] for name in removed & self.resources.keys()}
         return DrainState(removed | drained, self.node, {**removed_resources, **resources})
+
+    def _covers(self, name: str, predecessors: list[str]) -> bool:
+        """Return whether a system is drained after a change, given those that it continues."""
+        if predecessors:
+            return not self.systems.isdisjoint(predecessors)
+        return name in self.systems or self.node
 
     def skipped(self, before: Resources, after: Resources) -> DrainState:
         """Return the state to configure if the changes between two configurations are unknown.
@@ -69,10 +74,11 @@ class DrainState(msgspec.Struct, frozen=True):
         A drained system that is gone without a trace may have become any system that is new.
         """
         predecessors = origins(before, after)
-        continued = {
-            origin for name, former in predecessors.items() if after[name] for origin in former
-        }
-        if not any(before.get(name) for name in self.systems - continued):
+        with_resources = (name for name in predecessors if after[name])
+        continued = {origin for name in with_resources for origin in predecessors[name]}
+        untraced = self.systems - continued
+        had_resources = any(before.get(name) for name in untraced)
+        if not had_resources:
             return self
         new = (name for name, former in predecessors.items() if not former)
         return replace(self, systems=self.systems.union(new))
@@ -109,7 +115,7 @@ class Drains:
                     f" from revisions that it missed; 'flip undrain {name}' ends that"
                 )
                 self._note("drained", text, EventDetails(name))
-        if self._store(drain):
+        if self._apply(drain):
             self._journal.durable()  # until then, a start derives the same from the old record
 
     def foresee(self, systems: Mapping[str, System]) -> frozenset[str]:
@@ -120,7 +126,7 @@ class Drains:
         return drain.systems
 
     def escapes(self, systems: Mapping[str, System]) -> dict[str, tuple[str, ...]]:
-        """Return the drained systems whose resources `switch` would pass to each undrained one."""
+        """Return, by undrained system, the drained ones whose resources `switch` would give it."""
         drain = self._stored()
         if not drain.systems:
             return {}
@@ -138,13 +144,13 @@ class Drains:
             self._note("drained", f"{name}: {self._me} is drained", EventDetails(name))
         if after.node and not before.node and not self._systems:
             self._note("drained", f"{self._me} is drained", EventDetails())
-        self._store(after)
+        self._apply(after)
 
     def remove(self, systems: Iterable[str] | None) -> None:
-        """Undo `add`."""
+        """Undo `add`; the caller, `Failback.undrain`, reports the individual systems."""
         if self.node and not self._systems:
             self._note("undrained", f"{self._me} is no longer drained", EventDetails())
-        self._store(self._stored().undrained(systems, self._systems))
+        self._apply(self._stored().undrained(systems, self._systems))
 
     def _stored(self) -> DrainState:
         systems = self._journal.drained
@@ -154,8 +160,8 @@ class Drains:
         # Earlier versions, and the copy in the state database, list a drained node's systems.
         return DrainState(systems, node=bool(self._systems) and systems >= self._systems.keys())
 
-    def _store(self, drain: DrainState) -> bool:
-        """Record and impose a drain; return whether the record has changed."""
+    def _apply(self, drain: DrainState) -> bool:
+        """Adapt a drain to the systems, record and impose it; return whether the record changed."""
         scope = None
         if drain.systems or drain.node:
             drain = drain.configured(resources_by_system(self._systems))
@@ -163,13 +169,17 @@ class Drains:
         changed = (drain.systems, scope) != (self._journal.drained, self._journal.drain_scope)
         if changed:
             self._journal.remember_drain(drain.systems, scope)
+        self._impose(drain)
+        return changed
+
+    def _impose(self, drain: DrainState) -> None:
+        """Exclude this node from exactly the drained systems."""
         for name in self._systems:
             imposed = self._eligibility.has(ExclusionCause.DRAINED, name)
             if name in drain.systems and not imposed:
                 self._eligibility.add(ExclusionCause.DRAINED, (name,))
             elif imposed and name not in drain.systems:
                 self._eligibility.remove(ExclusionCause.DRAINED, name)
-        return changed
 
     def _note(self, kind: str, text: str, about: EventDetails) -> None:
         _log.info("{text}", text=text)

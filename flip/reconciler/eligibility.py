@@ -206,7 +206,9 @@ class Eligibility:
         message: str | None = None,
         seconds: float | None = None,
     ) -> None:
-        """Become ineligible for `systems` (all if empty), for `seconds` or until `remove`.
+        """Become ineligible for `systems`, for `seconds` or until `remove`.
+
+        An empty `systems` means all of them, including those that are added later.
 
         :param message: replaces the cause's message, to give details.
         """
@@ -236,6 +238,13 @@ class Eligibility:
     def declare(self) -> None:
         """Publish the eligibility states and penalties in this node's record."""
         ineligible = self.ineligible
+        penalties = self._advertised_penalties(ineligible)
+        causes = map(self.advertised_cause, ineligible)
+        encoded = encode_eligibility(self.advertised_states, causes, penalties)
+        self._membership.own.amend(ineligible=ineligible, standings=encoded)
+
+    def _advertised_penalties(self, ineligible: tuple[str, ...]) -> dict[str, int]:
+        """Return the penalties of checks, and as many for host settings as fit into the record."""
         penalties = {system: self.penalty(system) for system, _ in self._penalties}
         room = PENALTY_ROOM - sum(map(penalty_size, penalties))  # bytes left in the record
         for system in ineligible:
@@ -247,12 +256,10 @@ class Eligibility:
                 penalties[system] = self.penalty(system) + setting_penalty(
                     self.state_without_setting(system)
                 )
-        causes = map(self.advertised_cause, ineligible)
-        encoded = encode_eligibility(self.advertised_states, causes, penalties)
-        self._membership.own.amend(ineligible=ineligible, standings=encoded)
+        return penalties
 
     def stop(self) -> None:
-        """End all exclusions, and cancel their timers."""
+        """Forget the exclusions and cancel their timers, without publishing anything."""
         self.exclusions.clear()
         self._timers.stop()
 
@@ -269,7 +276,10 @@ class Eligibility:
 
 
 def penalty(downs: int) -> float:
-    """Return the flap penalty in seconds for `downs` failures in the window: 0, 1, 2, 4 ... 60."""
+    """Return the flap penalty in seconds for `downs` failures in the window: 0, 1, 2, 4 ... 60.
+
+    It is unrelated to `Eligibility.penalty`, by which health checks demote a node.
+    """
     return 0.0 if downs < 2 else backoff(downs - 2, 1.0, LONGEST_PENALTY)
 
 
@@ -285,7 +295,9 @@ def note_voted_down(
     :returns: whether the failure is new and was not reported late.
     """
     is_new = journal.note_down(roster.voted_down_incarnation)
-    late = acting and roster.voted_down_incarnation < roster[roster.me].incarnation
+    # A node refutes votes by raising its incarnation above the one that they name.
+    is_refuted = roster.voted_down_incarnation < roster[roster.me].incarnation
+    late = acting and is_refuted
     downs = journal.downs_since(FLAPPING_WINDOW)
     seconds = penalty(downs)
     if seconds and is_new and not late:

@@ -9,7 +9,17 @@ A node whose penalty falls has recovered in the same sense. It never waits for a
 penalty than its own, because a move away from that peer is a failover. A host setting counts as a
 penalty here, so nodes that all have one wait for each other as usual.
 
-The rules are a pure state machine. `Failback` feeds it and applies the result.
+`step` is the state machine of one system. `Failback` feeds it, applies the result, and decides in
+which stage a new system begins.
+
+    from                 to         when
+    any                  ABSENT     this node cannot serve, unless it is merely slow to start
+    ABSENT               RETURNING  it can serve again
+    any but ABSENT       RETURNING  it was voted down, or its penalty has fallen
+    STARTING, RETURNING  WAITING    it finds peers serving, the *incumbents*
+    STARTING, RETURNING  ELIGIBLE   it finds none, or `failback` is "auto"
+    WAITING              ELIGIBLE   no incumbent is fit any more, or the time has passed
+    any but ABSENT       ELIGIBLE   an operator undrains it, or moves a data point to it
 
 A state holds only facts: when this node returned, and which peers it found serving. Whether these
 exclude it follows from the present `failback` setting, so a changed setting applies at once, and
@@ -41,7 +51,7 @@ from flip.wire.claims import Phase
 from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 
-SOON = 5.0  # seconds; a preview shows the end of a wait that has no longer to go
+SOON = 5.0  # seconds; a preview treats a wait that ends within this time as ended
 
 _log = Logger()
 
@@ -90,7 +100,7 @@ class FailbackEvent(enum.Enum):
     """An input without details."""
 
     VOTED_DOWN = "voted down"
-    UNDRAINED = "undrained"
+    UNDRAINED = "undrained"  # by `flip undrain` or `flip move`
 
 
 class OwnHealth(msgspec.Struct, frozen=True):
@@ -109,7 +119,8 @@ class Peers(msgspec.Struct, frozen=True):
     :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's.
     :ivar serving: the peers that serve, or may.
     :ivar senior: the peers that were active before this run joined.
-    :ivar equals: the returned peers, if this node is a stand-in: they may be waiting for it.
+    :ivar equals: the returned peers, if this node is a stand-in. They may be waiting for it, so it
+        does not wait for them; otherwise both would remain ineligible.
     """
 
     now: float
@@ -163,20 +174,31 @@ def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
     if state.stage not in PENDING or peers.view in (PeerKnowledge.STALE, PeerKnowledge.UNHEARD):
         return state
     state = replace(state, incumbents=state.incumbents - peers.equals)
-    # Only the prevailing configuration can tell that there is nothing to wait for.
-    decided = state.at(FailbackStage.ELIGIBLE) if peers.view is PeerKnowledge.CURRENT else state
     if state.stage is FailbackStage.WAITING:
-        if state.incumbents.isdisjoint(peers.fit):
-            return state.at(FailbackStage.ELIGIBLE)
-        return decided if peers.now >= state.since + peers.failback - EARLY else state
+        return _while_waiting(state, peers)
     if not peers.able:
         return state
     incumbents = (peers.serving & peers.fit) - peers.equals
     if state.stage is FailbackStage.STARTING:
         incumbents &= peers.senior
-    if not incumbents or (not peers.failback and peers.view is PeerKnowledge.CURRENT):
-        return decided
+    # Only the prevailing configuration can tell that there is nothing to wait for.
+    is_current = peers.view is PeerKnowledge.CURRENT
+    if is_current and (not incumbents or not peers.failback):
+        return state.at(FailbackStage.ELIGIBLE)
+    if not incumbents:
+        return state
     return FailbackState(FailbackStage.WAITING, state.penalty, peers.now, incumbents)
+
+
+def _while_waiting(state: FailbackState, peers: Peers) -> FailbackState:
+    """End a wait whose incumbents are gone, or whose time has passed."""
+    if state.incumbents.isdisjoint(peers.fit):
+        return state.at(FailbackStage.ELIGIBLE)
+    # A newer configuration may have a longer `failback`, so the time counts only under this one.
+    has_elapsed = peers.now >= state.since + peers.failback - EARLY
+    if has_elapsed and peers.view is PeerKnowledge.CURRENT:
+        return state.at(FailbackStage.ELIGIBLE)
+    return state
 
 
 def excluded_until(state: FailbackState, failback: float, view: PeerKnowledge) -> float:
@@ -291,6 +313,7 @@ class Failback:
             and name not in self.states
         }
         self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
+        # `is_ended_by` compares with `_revision`, which must still be the previous one.
         moved = [name for name in self.states if self.is_ended_by(config, name)]
         for name in moved:
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
@@ -427,6 +450,7 @@ class Failback:
         if not self._membership.ready:
             return PeerKnowledge.STALE
         if state.stage is FailbackStage.STARTING and self._cluster_view.may_serve(name):
+            # `may_serve` includes the peers of which nothing is known.
             roster = self._membership.roster
             if all(roster[id].record is None for id in roster.others):
                 return PeerKnowledge.UNHEARD
@@ -453,8 +477,8 @@ class Failback:
         cluster = self._cluster_view
         returned = cluster.returned(name)
         stand_ins = cluster.returned_stand_ins(name)
-        able = cluster.fit(name) | stand_ins
-        fit = (id for id in able if cluster.penalty(id, name) <= state.penalty)
+        usable = cluster.fit(name) | stand_ins
+        fit = (id for id in usable if cluster.penalty(id, name) <= state.penalty)
         waiting = state.stage is FailbackStage.WAITING
         return Peers(
             now=self._eligibility.clock.seconds(),
@@ -474,7 +498,7 @@ class Failback:
         if waiting and self._me in cluster.candidates(name).servers:
             return False  # a last resort only until the awaited peers notice the same loss
         held = (datum for datum, phase in self._claims(name).items() if phase is Phase.HELD)
-        return not all(cluster.present_claimants(name, datum) for datum in held)
+        return any(not cluster.present_claimants(name, datum) for datum in held)
 
     def _impose(self) -> None:
         """Derive the exclusions from the states and the present settings."""
@@ -513,7 +537,7 @@ class Failback:
         """Return why this node no longer waits for the incumbents, if their health is the cause."""
         penalty = self._cluster_view.penalty
         fit = incumbents & self._cluster_view.fit(name)
-        if own_penalty < SETTING_PENALTY:
+        if own_penalty < SETTING_PENALTY:  # a peer with a host setting is unfit by comparison
             fit = frozenset(id for id in fit if penalty(id, name) < SETTING_PENALTY)
         names = ", ".join(sorted(fit or incumbents))
         if not fit:

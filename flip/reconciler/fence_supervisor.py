@@ -3,6 +3,9 @@
 In a *fenced* system, the watchdog device resets the host if a release is late. The guard reports
 two kinds of findings per system. A *problem* excludes this node and raises an alarm. A *shortfall*
 means that the reset may come too late for the lease, and only raises an alarm.
+
+A *leftover* is a data point for which an earlier run has left the device armed. It must be disarmed
+once this node no longer claims the data point, or the device would reset the host.
 """
 
 from __future__ import annotations
@@ -23,7 +26,8 @@ POLL = 0.1  # seconds between looks at the leftovers for which the device is arm
 class FenceSupervisor:
     """Connects the guard's `flip.guard.fencing.Fencing` with the reconciler.
 
-    :param is_inherited: see `Journal.has_inherited_fence`.
+    :param is_inherited: returns whether the journal records a device as an inherited fence, with
+        at most the given lease. It is passed on to the guard's `Fencing`.
     """
 
     def __init__(
@@ -44,7 +48,7 @@ class FenceSupervisor:
     def follow(self, guard: Guard | None) -> None:
         """Update the eligibility, after the reconciler has started or applied a configuration."""
         if self._guard is None and guard is not None and guard.fencing is not None:
-            self._guard = guard
+            self._guard = guard  # a node starts at most one guard, and keeps it
             guard.fencing.is_inherited = self._is_inherited
             guard.fencing.on_change(self._update)
             self._watch(frozenset(filter(self._is_claimed, guard.fencing.leftovers)))
@@ -85,7 +89,10 @@ class FenceSupervisor:
         return datum in self._reconciler.claims().get(system, ())
 
     def _watch(self, claimed: frozenset[Point]) -> None:
-        """Tell the guard of the leftovers that end without it, such as those of removed systems."""
+        """Tell the guard of the leftovers that end without it, such as those of removed systems.
+
+        Each is polled, and disarmed again if necessary, until the guard no longer lists it.
+        """
         guard = self._guard
         assert guard is not None
         remaining = claimed.intersection(guard.fencing.leftovers if guard.fencing else ())

@@ -2,7 +2,8 @@
 
 Such a peer has no deadline and no watchdog, so neither a verdict nor the time that has passed shows
 that it has stopped. Its last known claim therefore counts until it drops it, leaves, is removed or
-is confirmed down. docs/internals/leases.md has the limits.
+is confirmed down. A failed peer's claim also ends once a present peer holds the resource with a
+lease. docs/internals/leases.md has the limits.
 
 A *slot* is a resource together with the system and data point that have it. A *former holder* is a
 peer that could hold a slot without a lease before a change. The reconciler registers
@@ -10,7 +11,17 @@ peer that could hold a slot without a lease before a change. The reconciler regi
 
 A peer *follows* a change once it runs this node's configuration. A data point may keep its name
 when it becomes exclusive, so a following peer's claim on a slot is either the old one or a *new*
-one, made with a lease. Only the old one blocks.
+one, made with a lease. Only the old one blocks. A former holder passes through these stages:
+
+    stage                        `since`  its slots that block
+    its claims are unknown       as was   those that it last claimed
+    does not follow              None     all that it claims now
+    follows, but does not act    None     those that it has not been seen to drop or to take anew
+    follows and acts             a time   the same; after `REACTION`, held ones count as new too
+    done                         -        none; it is deleted
+
+It is done once it follows and blocks nothing, has left, or is confirmed down. No timer runs: the
+stage is evaluated at each change of that peer, and of the configuration.
 """
 
 from __future__ import annotations
@@ -62,6 +73,13 @@ class _Activity(NamedTuple):
     since: float
 
 
+class _Examination(NamedTuple):
+    """A holder's claims when they were last examined, and the phases that proved a release."""
+
+    claims: Claims
+    proofs: tuple[Phase | None, ...]
+
+
 class FormerHoldersMemory(Memory, frozen=True):
     """The former holders, by ID."""
 
@@ -73,7 +91,8 @@ class FormerHolders:
     """Follows the claims that peers made under an earlier configuration, without a lease.
 
     The state is `_holders`, in which `claimed` is always a subset of `possible`. `_index` derives
-    `_waits` and `_slots` from it and resets `_examined`; call it whenever `possible` changes.
+    `_waits` and `_slots` from it and resets `_examined`; call it after `possible` has grown. The
+    indexes may list slots of deleted holders, which is harmless, because only `claimed` blocks.
     """
 
     def __init__(
@@ -90,8 +109,7 @@ class FormerHolders:
         self._waits: dict[Point, set[ResourceSlot]] = {}
         # By former data point, its slots that any holder may have.
         self._slots: dict[Point, set[ResourceSlot]] = {}
-        # By holder, the last arguments of `_slots_to_examine`, so that only changes are examined.
-        self._examined: dict[str, tuple[Claims, tuple[Phase | None, ...]]] = {}
+        self._examined: dict[str, _Examination] = {}  # by holder; only an optimization
         for id, *slot in journal.unleased:  # as `_store` recorded them in a previous run
             if id in self._roster.others:
                 holder = self._holders.setdefault(id, FormerHolder())
@@ -104,7 +122,7 @@ class FormerHolders:
         return FormerHoldersMemory(dict(self._holders))
 
     def resume(self, memory: FormerHoldersMemory) -> None:
-        """Continue the previous run's waits."""
+        """Continue the previous run's waits, from which it derived those in the journal."""
         self._holders = {id: holder for id, holder in memory.holders.items() if id in self._roster}
         self._index()
 
@@ -158,6 +176,7 @@ class FormerHolders:
             # its taking and held claims do not count.
             unleased = (Phase.RELEASING, Phase.UNSURE) if self._follows(id) else tuple(Phase)
             holder.claimed |= {slot for slot in added if _phase(claims, slot) in unleased}
+        # An unreachable peer whose claims are unknown gains no claim here.
         holder.claimed &= holder.possible
 
     def member_changed(self, change: Change) -> list[Point]:
@@ -171,7 +190,7 @@ class FormerHolders:
         claimed_before = {peer: holder.claimed for peer, holder in awaited.items()}
         if id in self._holders:
             self._update(id)
-        self._follow_leases()
+        self._follow_leases()  # after `_update`, which restores a failed peer's last known claims
         if change.state_before.present and not change.state.present:
             self._warn_of_absence(id)
         freed = self._freed_since(claimed_before)
@@ -234,11 +253,11 @@ class FormerHolders:
     def _store(self) -> None:
         """Record the blocking claims of peers that have failed, until they are dropped."""
         # A peer that has returned stays in the journal for as long as it blocks anything.
-        failed = self._roster.absent.union(id for id, *_ in self._journal.unleased)
+        stored_peers = self._roster.absent.union(id for id, *_ in self._journal.unleased)
         blocking = set[ResourceSlot]().union(*self._waits.values())
         self._journal.remember_unleased(
             (id, *slot)
-            for id in failed & self._holders.keys()
+            for id in stored_peers & self._holders.keys()
             for slot in self._holders[id].claimed & blocking
         )
 
@@ -287,24 +306,32 @@ class FormerHolders:
         if id in self._roster.left or id in self._roster.confirmed:
             holder.claimed = set()
             del self._holders[id]
-        elif claims is not None and not self._follows(id):
-            holder.claimed = {
-                former for former in holder.possible if _phase(claims, former) is not None
-            }
-            holder.since = None
-            self._examined.pop(id, None)
-        elif claims is not None:
-            # No claim, or a new one, shows that the resource was released in between.
-            proofs: tuple[Phase | None, ...] = (None, Phase.TAKING)
-            if self._holds_are_new(id, holder):
-                proofs += (Phase.HELD,)
-            self._note_following(id, holder)
-            due = self._slots_to_examine(id, claims, proofs)
-            released = {slot for slot in due if _phase(claims, slot) in proofs}
-            holder.claimed = holder.claimed - released
-            self._examined[id] = claims, proofs
-            if not holder.claimed:
-                del self._holders[id]
+        elif claims is None:
+            return
+        elif self._follows(id):
+            self._drop_released(id, holder, claims)
+        else:
+            self._copy_claims(id, holder, claims)
+
+    def _copy_claims(self, id: str, holder: FormerHolder, claims: Claims) -> None:
+        """Take every claim of a peer that does not follow for an old one."""
+        holder.claimed = {slot for slot in holder.possible if _phase(claims, slot) is not None}
+        holder.since = None
+        self._examined.pop(id, None)
+
+    def _drop_released(self, id: str, holder: FormerHolder, claims: Claims) -> None:
+        """Drop the slots that a following peer has released, and the peer if none remains."""
+        # No claim, or a new one, shows that the resource was released in between.
+        proofs: tuple[Phase | None, ...] = (None, Phase.TAKING)
+        if self._holds_are_new(id, holder):
+            proofs += (Phase.HELD,)
+        self._note_following(id, holder)  # only now: a record must not be compared with itself
+        due = self._slots_to_examine(id, claims, proofs)
+        released = {slot for slot in due if _phase(claims, slot) in proofs}
+        holder.claimed = holder.claimed - released
+        self._examined[id] = _Examination(claims, proofs)
+        if not holder.claimed:
+            del self._holders[id]
 
     def _slots_to_examine(
         self, id: str, claims: Claims, proofs: tuple[Phase | None, ...]
@@ -313,12 +340,13 @@ class FormerHolders:
 
         :param proofs: the phases of a claim that prove a release; None stands for no claim.
         """
-        before, proofs_before = self._examined.get(id, ({}, ()))
-        if proofs != proofs_before:  # also at the first examination
+        previous = self._examined.get(id)
+        if previous is None or previous.proofs != proofs:
             return self._holders[id].claimed
+        # Each slot that still blocks had a claim then, so only a changed claim can free it.
         return {
             slot
-            for system, phases in before.items()
+            for system, phases in previous.claims.items()
             for datum in differing(phases, claims.get(system, {}))
             for slot in self._slots.get((system, datum), ())
         }
@@ -327,7 +355,15 @@ class FormerHolders:
         """Return whether a following peer has had time to begin its releases.
 
         What it holds then, it has acquired again with a lease. Gossip may have skipped the records
-        between the release and that acquisition.
+        between the release and that acquisition. The peer publishes, in this order:
+
+            1. the new digest, with its old claim still held
+            2. releasing, within `REACTION` of beginning to act
+            3. no claim, then taking, then held with a lease
+
+        Records 1 and 3 look alike. A hold is taken for 3 if the peer has answered a ping that was
+        sent after the time for 2, or if it is unreachable and the record is not the one that this
+        node saw while it could reach the peer.
         """
         answered = self._tracker.last_direct_ack.get(id, -math.inf)
         if holder.since is not None and answered > holder.since + REACTION:

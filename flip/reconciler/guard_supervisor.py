@@ -2,12 +2,16 @@
 
 The *guard*, or lease watchdog, is the process that runs the hooks of exclusive systems, and
 releases their resources when the daemon cannot. Without it, this node is ineligible for them.
+
+An exclusive system is *guarded* if it runs programs or has a fence. One that has only VIPs needs no
+process, because the kernel expires its addresses. The guard's *trouble* raises an alarm, and its
+*absence* makes this node ineligible.
 """
 
 from __future__ import annotations
 
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.config import Config, ConfigSource
+from flip.config import Config, ConfigSource, System
 from flip.guard.interface import Guard
 from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.service_guard import ServiceGuard
@@ -62,9 +66,16 @@ def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> di
     guards: dict[str, Guard] = {}
     for name in config.me.systems:
         system = config.systems[name]
-        guard = kernel if system.provider is not None and kernel is not None else process
-        if system.guarded and guard is not None and process is not None and guard is kernel:
-            guard = ServiceGuard(process, guard)  # VIPs with a service or a fence need both
+        guard = _guard_for(system, process, kernel)
         if system.exclusive and guard is not None:
             guards[name] = guard
     return guards
+
+
+def _guard_for(system: System, process: Guard | None, kernel: Guard | None) -> Guard | None:
+    """Return the guard that a system needs if it is exclusive."""
+    if system.provider is None or kernel is None:
+        return process
+    if system.guarded and process is not None:
+        return ServiceGuard(process, kernel)  # VIPs with a service or a fence need both
+    return kernel

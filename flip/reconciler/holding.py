@@ -30,7 +30,8 @@ from flip.journal.journal import Held
 from flip.wire.claims import Phase
 
 CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
-# The attributes of a `Holding` that say what its hooks may have done.
+# The attributes of a `Holding` that say what its hooks may have done. A graceful restart carries
+# them over for a claim whose hook is failing, so that the retry continues where it stopped.
 FLAGS = ("started", "begun", "again", "recorded", "kept", "fresh", "vague", "missing")
 
 
@@ -46,40 +47,65 @@ class ServiceRepair(enum.Enum):
 class Holding:
     """The local state of one data point.
 
+    `ResourceTable` creates the holdings. Only its constructor calls and `restore_flags` set
+    `vague`, `adopted`, `inherited` and `superseded`; the transitions here only clear them.
+
+    The claim, which `claim` begins anew:
+
     :ivar phase: the phase of the claim, or None without a claim.
-    :ivar started: a hook was started under this claim, or the resource may predate the claim.
-    :ivar begun: `alive` was started under this claim.
+    :ivar started: the resource may be live, so `down` must run before the claim is dropped. Either
+        a hook was started under this claim, or the resource may predate the claim.
+    :ivar begun: `alive` was started under this claim. It implies `started`.
     :ivar taken: when the claim entered the taking phase; None if it has not in this run.
     :ivar again: `alive` must run again although the data point is held (R6).
+
+    The evidence on whether the resource was ever live here, which outlasts a claim:
+
     :ivar recorded: the journal has or had a claim on it that was more than unsure.
-    :ivar outdated: the journal record, if the resource was acquired with a different hook
-        configuration than the active one.
-    :ivar unadopted: the record of the hook that acquired it, until the provider has taken it over.
-    :ivar timeout: the `hook_timeout` of that configuration, which its release may still need.
-    :ivar kept: a previous run held the resource, and this run is keeping it.
-    :ivar fresh: as far as this node knows, the resource was never live here.
     :ivar vague: the journal recorded it as being acquired, so it may or may not have been live.
-    :ivar cleaning: it is unclaimed, but `down` must run once as a cleanup (R4).
+    :ivar fresh: as far as this node knows, it was never live here.
+
+    The cleanup, which is a `down` without a claim:
+
+    :ivar cleaning: a cleanup is due or running (R4).
+    :ivar superseded: its claim gave way to a peer's, although the resource may still be active.
+
+    What a previous run has left:
+
+    :ivar kept: that run held the resource, and this run keeps it; `verify` may replace `alive`.
+    :ivar inherited: the data point has been held ever since that run's graceful restart.
+    :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
+        maintains an inherited resource.
+
+    What a previous configuration has left:
+
+    :ivar outdated: the journal record, if the resource was acquired with different settings than
+        the active ones. It must be released with the recorded settings.
+    :ivar timeout: the `hook_timeout` of those settings, which the release may still need.
+    :ivar unadopted: the record of the hook that acquired it, until the provider has taken it over.
+
+    The running or last hook, and the failures:
+
     :ivar running: the event of the hook that is running, if any.
     :ivar began: when the running or last hook started.
-    :ivar took: the seconds that the last failed hook ran.
-    :ivar failing_since: when the first of the consecutively failed hooks started.
-    :ivar missing: `verify` found the resource gone, and no hook has succeeded since.
-    :ivar overtaken: the situation may have changed since that hook started.
-    :ivar failures: the number of consecutive `alive` or `down` failures.
+    :ivar overtaken: the situation may have changed since then.
     :ivar error: the error of the last hook under this claim, or None if it succeeded.
+    :ivar took: the seconds that the last failed hook ran.
+    :ivar failures: the number of consecutive `alive` or `down` failures.
+    :ivar failing_since: when the first of those hooks started.
     :ivar retry: the timer before which no hook starts. It is a plain delayed call, because every
         decision reads it, and there may be thousands.
-    :ivar adopted: `alive` must run, even without quorum, only so that the built-in provider
-        maintains a resource that was adopted in a graceful restart.
-    :ivar inherited: the data point has been held ever since the previous run's graceful restart.
-    :ivar superseded: its claim gave way to a peer's, although the resource may still be active.
-    :ivar repair: what its units, or its hooks beside the provider, need.
-    :ivar misses: the number of consecutive failures of a `verify` check.
+
+    The findings of verification, in the order in which they arise:
+
+    :ivar misses: the number of consecutive failures of a `verify` check, below its `fall`.
+    :ivar missing: `verify` found the resource gone, and no hook has succeeded since.
     :ivar lost: its program or service was missing at the last verification.
-    :ivar relapse: why it was missing again at the last one, although `alive` had run in between.
+    :ivar repair: what the next `alive` must do to its units, or its hooks beside the provider.
+    :ivar relapse: why it was lost twice in a row, although `alive` had run in between.
     """
 
+    # Programs pass these by position, so new fields go last.
     phase: Phase | None = None
     started: bool = False
     begun: bool = False
@@ -112,9 +138,10 @@ class Holding:
 
     @property
     def published(self) -> Phase | None:
-        """The phase that peers see, who wait for the release of an outdated acquisition."""
-        doomed = self.phase is Phase.TAKING and self.outdated is not None
-        return Phase.RELEASING if doomed else self.phase
+        """The phase that peers see."""
+        if self.phase is Phase.TAKING and self.outdated is not None:
+            return Phase.RELEASING  # it will be released, and peers must wait for that
+        return self.phase
 
     @property
     def failed_event(self) -> str | None:
@@ -128,31 +155,40 @@ class Holding:
     def claim(self, phase: Phase, *, exclusive: bool) -> None:
         """Enter a phase other than held, and forget the failures of the previous one.
 
+        What is known of the resource itself stays (`vague`, `missing`, `cleaning`, `unadopted`),
+        because a new claim does not change the resource.
+
         :param exclusive: whether the system is exclusive.
         """
         before = self.phase
-        if before in (None, Phase.UNSURE) and (self.vague or not self.recorded):
-            self.fresh = True  # no evidence that it was ever live here
+        self.phase = phase
+        known_to_have_been_live = self.recorded and not self.vague
+        if before in (None, Phase.UNSURE) and not known_to_have_been_live:
+            self.fresh = True
         # The resource of an existing claim may be live, so only a new claim can be withdrawn
         # without running `down`.
         self.started = before is not None
-        self.begun = False
         self.kept = self.recorded and before is Phase.UNSURE and phase is Phase.TAKING
-        self.phase = phase
-        self.failures = 0
-        self.error = None
-        self.adopted = False
-        self.inherited = False
-        self.superseded = False
-        self.repair = ServiceRepair.NONE
-        self.misses = 0
-        self.forget_loss()
-        if phase is Phase.RELEASING and not exclusive:
-            self.outdated = self.outdated or self.unadopted
         if phase is Phase.TAKING:
             self.recorded = True
         else:
             self.again = False
+        if phase is Phase.RELEASING and not exclusive:
+            # If the provider has not taken the resource over, its former hook must release it.
+            self.outdated = self.outdated or self.unadopted
+        self._forget_previous_phase()
+
+    def _forget_previous_phase(self) -> None:
+        """Reset the fields that last for only one phase, and cancel its retry."""
+        self.begun = False
+        self.adopted = False
+        self.inherited = False
+        self.superseded = False
+        self.failures = 0
+        self.error = None
+        self.repair = ServiceRepair.NONE
+        self.misses = 0
+        self.forget_loss()
         self.stop_waiting()
 
     def date_claim(self, now: float) -> None:
@@ -180,7 +216,7 @@ class Holding:
         self.cleaning = True
 
     def force_release(self) -> None:
-        """Give up the claim while its hook is still running."""
+        """Give up the claim while its hook is still running; it must not be taking or held."""
         self.phase = None
         self.outdated = None
 
@@ -223,11 +259,13 @@ class Holding:
         """Record what a failed `alive` may have left; for a held data point it stays due.
 
         :param before: `started` and `begun` before that hook.
+        :param killed: whether the hook was killed, so that its progress is unknown.
+        :param clean: whether it left nothing behind, because it never started or was undone.
         """
         if killed:
             self.fresh = False  # the killed hook may have brought the resource up
         elif clean and self.phase is Phase.TAKING:
-            self.started, self.begun = before
+            self.started, self.begun = before  # as if the hook had not run
         if self.phase is Phase.HELD:
             self.again = True
 
@@ -315,7 +353,7 @@ class Holding:
         self.again = True
 
     def pause(self) -> None:
-        """Leave it to a verification after the pause whether a repair is still needed."""
+        """Forget the findings when an operator pauses verification; it decides anew afterwards."""
         self.misses = 0
         if self.missing:
             self.repair = ServiceRepair.NONE

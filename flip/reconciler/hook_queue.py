@@ -3,6 +3,9 @@
 A *pass* is one run of the reconciler over the data points that events have marked. Each class here
 limits or defers one kind of work, so that thousands of data points do not keep the node from
 answering probes.
+
+A node of a large cluster *backs off* while it coalesces its work: `PassScheduler.pause` is then the
+minimum time between two passes, and is otherwise 0.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ TIME_SLICE = 0.02  # seconds of starting hooks before yielding to the event loop
 STUCK = 5.0  # seconds, beyond twice its timeout, after which a hook is considered unkillable
 
 
+# For `ClaimBatcher`:
 PAUSE = 0.05  # minimum seconds for which claim updates are batched
 PASSES = 4  # pauses between passes for which a node that is backing off batches its releases
 # The changes of a claim that may be batched, each as the phase before and after.
@@ -34,6 +38,7 @@ ACQUIRED = {(Phase.TAKING, Phase.HELD)}
 CLEANED_UP = {(Phase.UNSURE, Phase.RELEASING), (Phase.UNSURE, None), (Phase.RELEASING, None)}
 
 
+# For `Handover`:
 FEWEST = 50  # lower bound of the limit on the data points in flight in a handover
 MOST = 100  # upper bound of the limit on the data points in flight in a handover
 ROUNDS = 20  # target number of batches for a whole system, within those bounds
@@ -41,6 +46,8 @@ PATIENCE = 0.1  # seconds to wait for the next owner to acquire a released data 
 SLOW = 1.0  # seconds to wait instead, while next owners are acquiring late
 # seconds after which a stopping node no longer waits for slow next owners
 LINGER = 3.0
+
+# For `ResultBacklog`:
 BACKLOG = 10  # batches of acquisitions whose results may wait for later batches
 
 
@@ -49,6 +56,9 @@ class Handover:
 
     Releasing is faster than acquiring. A node that released a thousand data points at full speed
     would leave most of them waiting for their next owner while it could still serve them.
+
+    Each release is awaited for `PATIENCE`, and is then overdue. If an overdue one is acquired
+    after all, the next owners are slow, not absent: for `SLOW` seconds, they then get that long.
 
     :param taken: returns whether a peer holds a data point.
     """
@@ -135,15 +145,22 @@ class ResultBacklog:
         self._waiting: deque[Callable[[], None]] = deque()
 
     def add(self, record: Callable[[], None], count: int) -> None:
-        """Record `count` acquisitions later; at once if a `Handover` may be waiting for them."""
+        """Record `count` acquisitions, in the order of their arrival.
+
+        A peer's `Handover` releases at most `MOST` data points and waits for their acquisition. A
+        batch of that size is therefore recorded at once, unless earlier ones are waiting.
+        """
         if count > MOST or self._waiting:
             self._waiting.append(record)
         else:
             record()
 
     def advance(self) -> None:
-        """Record the oldest batch if the provider is idle, and any beyond `BACKLOG`."""
-        self._shorten(BACKLOG if self.running else max(0, len(self._waiting) - 1))
+        """Record the batches beyond `BACKLOG` or, if the provider is idle, the oldest one."""
+        if self.running:
+            self._shorten(BACKLOG)
+        else:
+            self._shorten(max(0, len(self._waiting) - 1))
 
     def flush(self) -> None:
         """Record all batches."""
@@ -180,7 +197,7 @@ class ClaimBatcher:
             return True
         backoff = self._scheduler.pause()
         batched = ACQUIRED | CLEANED_UP if backoff else ACQUIRED
-        is_batching = self._timers.pending(self._scheduler.ask)
+        is_batching = self._timers.pending(self._scheduler.ask)  # the pass that ends the pause
         if not is_batching:
             if claims == published:
                 return True
@@ -188,17 +205,23 @@ class ClaimBatcher:
             if self._withheld or not backoff:  # the update has waited, or is the first of a burst
                 self._withheld = False
                 return True
-        # The update waits only if every change in it may be batched.
-        self._withheld = published.keys() == claims.keys() and all(
-            name in crowded and (published[name].get(datum), phases.get(datum)) in batched
-            for name, phases in claims.items()
-            for datum in differing(published[name], phases)
-        )
+        self._withheld = _can_wait(published, claims, crowded, batched)
         return not self._withheld
 
     def stop(self) -> None:
         """Cancel the scheduled reconciliation pass."""
         self._timers.stop()
+
+
+def _can_wait(
+    published: Claims, claims: Claims, crowded: Collection[str], batched: Collection[object]
+) -> bool:
+    """Return whether every change of the claims is in a crowded system, and among `batched`."""
+    return published.keys() == claims.keys() and all(
+        name in crowded and (published[name].get(datum), phases.get(datum)) in batched
+        for name, phases in claims.items()
+        for datum in differing(published[name], phases)
+    )
 
 
 class PassScheduler:
@@ -351,7 +374,8 @@ class HookQueue:
     def ready(self, gathered: Sized = (), downs: float = math.inf) -> Iterator[str]:
         """Yield the data points whose hooks may start; call `begun` for each one that does.
 
-        :param gathered: the caller's batch of hooks to start together; it counts towards the limit.
+        :param gathered: the batch of hooks to start together, which the caller fills while it
+            iterates; it counts towards the limit.
         :param downs: a stricter concurrency limit for releases.
         """
         began = self._clock.seconds()
@@ -381,7 +405,7 @@ class HookQueue:
         ended.addCallback(lambda _: self._free(slot, count))
 
     def clear(self) -> None:
-        """Discard all queued hooks; running hooks continue."""
+        """Discard all queued hooks; running hooks continue, and keep their slots even if stuck."""
         self._heap.clear()
         self._queued.clear()
         self._timers.clear()

@@ -9,7 +9,7 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 
 from flip.process.memories import Memory, Parts
-from flip.reconciler.holding import FLAGS as FLAGS
+from flip.reconciler.holding import FLAGS as FLAGS  # released under this name
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
@@ -71,7 +71,7 @@ class HookRetries:
                     error=holding.error,
                     due=timer.getTime() if timer is not None and timer.active() else None,
                     took=holding.took,
-                    failing_since=max(0.0, holding.failing_since),
+                    failing_since=max(0.0, holding.failing_since),  # JSON has no infinity
                     flags=holding.flags(),
                     owned=tuple(owned.get((name, datum), ())),
                 )
@@ -79,7 +79,10 @@ class HookRetries:
         return RetriesMemory(tuple(retries))
 
     def resume(self, memory: RetriesMemory) -> None:
-        """Restore the claims that the state database still records."""
+        """Restore the claims that the state database still records.
+
+        Those of exclusive systems are left out: without a lease, the new run releases them (E5).
+        """
         for retry in memory.retries:
             system = self._reconciler.systems.get(retry.system)
             holding = system.holdings.get(retry.datum) if system is not None else None
@@ -90,6 +93,7 @@ class HookRetries:
                 system.reclaim(retry.datum, retry.phase)
                 if retry.owned:
                     self._reconciler.ownership.adopted(retry.system, retry.datum, retry.owned)
+            # `reclaim` has entered the former phase and reset the flags, so they are set again.
             if holding.phase is retry.phase:
                 self._restore(system, holding, retry)
         self._reconciler.declare_claims()  # peers may override an unsure one

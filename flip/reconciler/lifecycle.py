@@ -1,10 +1,10 @@
 """The lifecycle of a node (R1), as a pure state machine.
 
-A state records when each stage began. Deadlines follow from the present `Timing`, so a changed
-setting applies to a running timer, and a restart does not extend one.
+A state records when a wait began. Deadlines follow from the present `Timing`, so a changed setting
+applies to a running timer.
 
-A node may acquire and release resources only in the stage `ACTIVE`. `flip.reconciler.readiness`
-supplies the inputs, runs the timer and applies the result.
+A node follows the placement only in the stage `ACTIVE`; a departure or an isolation may also make
+it release. `flip.reconciler.readiness` supplies the inputs, runs the timer and applies the result.
 """
 
 from __future__ import annotations

@@ -52,8 +52,8 @@ class MismatchWatch:
         self._journal = journal
         self._persisted = persisted
         self._timers = Timers(clock)
-        self._holders: set[tuple[str, str]] = set()  # all `ClusterView.holders` of this rollout
-        self._added: dict[str, set[str]] = {}  # the data points of the latest change, by system
+        self._holders: set[tuple[str, str]] = set()  # (system, node) that served in this rollout
+        self._added: dict[str, set[str]] = {}  # by system, what this node's latest change added
         self._ranks.apply(Activated(clock.seconds()))
 
     @property
@@ -101,11 +101,14 @@ class MismatchWatch:
             converging=ranks.is_converging(),
             all_known=not self._cluster_view.unknown(),
         )
+        # Each step below reads the stage that the previous one has left.
         ranks.apply(compared)
         if before is MismatchStage.AGREED and ranks.mismatch.stage in ROLLOUT_STAGES:
             self._begin_rollout()
-        if compared.differs and ranks.mismatch.stage in ROLLOUT_STAGES and self._has_outage():
-            ranks.apply(MismatchEvent.OUTAGE)
+        if compared.differs and ranks.mismatch.stage in ROLLOUT_STAGES:
+            self._holders.update(self._cluster_view.holders())
+            if self._has_outage():
+                ranks.apply(MismatchEvent.OUTAGE)
         if ranks.mismatch.stage not in ROLLOUT_STAGES:
             self._holders.clear()
             self._timers.clear()
@@ -129,11 +132,10 @@ class MismatchWatch:
         A change can make a holder release at once, so a vacancy alone counts only after `VACANCY`.
         """
         view = self._cluster_view
-        self._holders.update(view.holders())
         if any(view.is_lost(*holder) for holder in self._holders):
             return True
         if self._ranks.mismatch.stage is MismatchStage.ACTIVATING:
-            return False
+            return False  # this stage lasts until `VACANCY` has passed
         return any(
             datum not in self._added.get(name, ())
             for name in self._config.systems

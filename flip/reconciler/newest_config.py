@@ -3,6 +3,9 @@
 It has a summary from an up-to-date peer, and compares that with its own configuration. This module
 states facts. `flip.reconciler.caretaking` and `flip.reconciler.precedence` decide what follows.
 
+The *latest* summary is the last that has arrived. It is *current*, and `received` returns it, only
+while this node is outdated and the summary describes the newest present configuration.
+
 A *fence* is a lease barrier here (`flip.reconciler.lease_barriers`), not the watchdog device.
 """
 
@@ -52,7 +55,7 @@ class NewestConfig:
     """The summary of the newest present configuration, compared with this node's.
 
     :ivar unchanged: by system, as of the latest summary; it applies only while that is `received`.
-    :ivar failure: why no summary has arrived; empty while there is hope.
+    :ivar failure: why no summary has arrived, as set by the part that fetches it; empty until then.
     """
 
     def __init__(self, config: Config, roster: Roster, ranks: ConfigRanks) -> None:
@@ -61,7 +64,7 @@ class NewestConfig:
         self._config = config
         self._roster = roster
         self._ranks = ranks
-        self._received: ReceivedSummary | None = None
+        self._latest: ReceivedSummary | None = None
         self._data: dict[str, frozenset[str]] = {}  # of the newest configuration, by system
         self._extended: list[str] = []  # the systems that have gained a data point
 
@@ -72,7 +75,7 @@ class NewestConfig:
 
     def receive(self, received: ReceivedSummary) -> None:
         """Compare this node's configuration with that of an up-to-date peer."""
-        self._received = received
+        self._latest = received
         self.failure = ""
         self._compare()
 
@@ -82,7 +85,7 @@ class NewestConfig:
 
         A peer that has restarted may run different hooks under the same rank.
         """
-        received = self._received
+        received = self._latest
         if received is None or self._ranks.planning() or received.source not in self._roster:
             return None
         record = self._roster[received.source].record
@@ -126,11 +129,17 @@ class NewestConfig:
         """
         listing = [name for name, data in self._data.items() if datum in data]
         if system in listing:
-            return [system]
-        return listing or [system, *self._extended]
+            return [system]  # it has stayed
+        if listing:
+            return listing  # it has moved under the same name
+        return [system, *self._extended]
 
     def can_get_lease(self, system: str) -> bool:
-        """Return False if too many voters ignore this node's lease, which is longer (E9)."""
+        """Return whether enough voters would grant this node's lease in a system.
+
+        A voter ignores a request for a longer lease than its own configuration has (E9). If the
+        newest one shortens the lease, only the voters with this node's digest are counted on.
+        """
         own_system = self._config.systems[system]
         newer = self.system(system)
         if newer is None or own_system.lease <= newer.lease:
@@ -144,17 +153,22 @@ class NewestConfig:
     def misses_end_of_fence(self) -> bool:
         """Return whether a later revision may have lifted a fence that this node still has.
 
-        That leaves the digest unchanged, so the peers would wait for this node to acquire.
+        Such a revision has the same digest and a higher version. This node thus still counts as up
+        to date, and the peers would wait for it to acquire.
         """
         config = self._config
         is_fenced = any(config.systems[name].fenced for name in config.me.systems)
         return is_fenced and self._ranks.planning() and self._ranks.highest() > self._ranks.own
 
     def is_fence_lifted(self, system: str, datum: str) -> bool:
-        """Return whether a later revision with the same placement lets a data point be acquired."""
-        if self._received is None:
+        """Return whether a later revision with the same placement lets a data point be acquired.
+
+        This reads the latest summary: with the same digest, a node is not outdated, and has no
+        current one.
+        """
+        if self._latest is None:
             return False
-        summary = self._received.summary
+        summary = self._latest.summary
         is_later = summary.config_version > self._config.config_version
         if not is_later or summary.config_digest != self._config.digest:
             return False
@@ -170,7 +184,7 @@ class NewestConfig:
         return encode_comparisons({name: self.unchanged[name].fingerprint for name in announced})
 
     def hindrance(self) -> str:
-        """Return why this outdated node cannot tell what it may acquire; empty if it can."""
+        """Return why this outdated node cannot tell what it may acquire; empty without a fault."""
         if self._ranks.planning() or not self._config.me.systems:
             return ""
         if self.received is None:
@@ -193,9 +207,9 @@ class NewestConfig:
         self.unchanged = {}
         self._data = {}
         self._extended = []
-        if self._received is None:
+        if self._latest is None:
             return
-        for name, newer in self._received.summary.systems.items():
+        for name, newer in self._latest.summary.systems.items():
             self._data[name] = frozenset(newer.data)
             own_system = self._config.systems.get(name)
             if own_system is None or not self._data[name].issubset(own_system.data):

@@ -9,6 +9,14 @@ a system if a configuration change has removed it or given it to a *successor* s
 
 A *service* is what a system's `MASTER` scripts start. Several systems may share one, so the scripts
 of one system can undo those of another.
+
+For example, a change renames the system "old" to "new" on its master. "old" is then removed, and
+"new" is its successor. "old" reports FAULT once it has released its members. That transition also
+occupies the lane of "new", so their scripts never overlap. If "new" has already reported MASTER,
+FAULT may have stopped their service, and MASTER is repeated.
+
+A shutdown has two steps. While the node releases its resources (`_leaving`), only STOP is reported,
+for each system that is done. `stop` then reports the rest, and waits for the queue (`_stopped`).
 """
 
 from __future__ import annotations
@@ -41,7 +49,9 @@ from flip.wire.eligibility import EligibilityState
 
 MOST_WAITING = 10  # transitions per system; a longer backlog would replay the distant past
 RULES = QueueRules(AlarmCode.NOTIFY_SCRIPT_FAILED, backlog=MOST_WAITING, delay=0.0)
-SERVICE = "\0"  # starts the name of a service, which therefore differs from that of any member
+# `ResourceListing` follows members and services alike by name. This prefix of a service's name
+# keeps it apart from that of any member.
+SERVICE = "\0"
 
 _log = Logger()
 
@@ -75,8 +85,9 @@ class _System:
 
     :ivar role: the role after the last queued transition.
     :ivar reported: the role after the last completed one.
-    :ivar affects: what its next transition affects. That includes what has departed from the
-        system, until the node has released it.
+    :ivar affects: the members and services that its next transition affects: those that it lists,
+        and those that have departed. `switch` only adds to them, and `_update` drops the departed
+        ones after it has queued the transition for their release.
     :ivar removed: whether the configuration no longer lists the system for this node.
     :ivar finished: whether the STOP of this node's shutdown has been queued.
     """
@@ -164,7 +175,10 @@ def _job(
 
 
 def _failed_job(failure: ProgramFailure) -> _Job:
-    """Rebuild the job of a transition that failed in a previous run."""
+    """Rebuild the job of a transition that failed in a previous run.
+
+    It lists no successes, so in a configured system a retry runs all scripts of that role.
+    """
     transition = _Transition(Role(failure.state), scripts=[], affects=frozenset(failure.about))
     return _job(failure.subject, transition, error=failure.error)
 
@@ -172,7 +186,8 @@ def _failed_job(failure: ProgramFailure) -> _Job:
 class NotifyScriptRunner:
     """Runs the scripts of one transition together, and the transitions of one system in order.
 
-    This is the `ProgramKind` of its queue.
+    This is the `ProgramKind` of its queue. The queue keeps a failed job, with an alarm, until it is
+    cleared, or a later job of that system succeeds or reports a different role.
     """
 
     def __init__(
@@ -228,14 +243,18 @@ class NotifyScriptRunner:
         for failure in failures:
             if failure.subject not in hooks:
                 self._systems[failure.subject] = _removed_system(failure)
-        self.switch(config, hooks)
-        for name, system in self._systems.items():
-            if reported.get(name) in Role.__members__:
-                system.role = system.reported = Role(reported[name])
+        self.switch(config, hooks)  # creates the configured systems, which the next steps need
+        self._restore_roles(reported)
         if journal is not None:
             unreported = self._systems.keys() - reported.keys()
             failed = (_failed_job(failure) for failure in failures if failure.subject in unreported)
             self._queue.resume([*filter(self._owed, failed)], partial(self._save, journal))
+
+    def _restore_roles(self, roles: Mapping[str, str]) -> None:
+        """Take the roles that the previous run has reported as already reported."""
+        for name, system in self._systems.items():
+            if roles.get(name) in Role.__members__:
+                system.role = system.reported = Role(roles[name])
 
     def switch(self, config: Config, hooks: Hooks) -> None:
         """Apply a new configuration; only a system's first scripts are told the present role."""
@@ -249,9 +268,7 @@ class NotifyScriptRunner:
                 if self._systems.pop(name, None):
                     self._queue.discard([name])
                 continue
-            # A new system starts as STOP, and passes through BACKUP. One that already serves skips
-            # that step, because `notify_backup` would stop its service.
-            role = Role.BACKUP if name in self._held() else Role.STOP
+            role = self._initial_role(name)
             system = self._systems.setdefault(name, _System(scripts, role, reported=role))
             listed[name] = members_of(config.systems[name]) | _services(scripts)
             if _are_runnable(scripts) and not _are_runnable(system.scripts):
@@ -264,18 +281,28 @@ class NotifyScriptRunner:
             self.retry(name)
         self._wake()
 
+    def _initial_role(self, name: str) -> Role:
+        """Return the role from which a system's first transitions start."""
+        if name in self._held():
+            return Role.BACKUP  # so that `notify_backup` does not run and stop its service
+        return Role.STOP
+
     def retry(self, system: str | None = None) -> bool:
         """Repeat the scripts that failed to report the present role; return whether any had."""
         failed = [job for job in self._queue.failed.values() if system in (None, job.subject)]
         self._update()  # the role may have changed a moment ago
         for job in failed:
-            name = job.subject
-            busy = self._queue.awaits(name) or self._queue.runs(name)
-            same_role = self._systems[name].role is job.item.role  # a restart may have changed it
-            if name in self._queue.failed and same_role and not busy and not self._leaving:
+            if self._needs_repeating(job):
                 again = job.item._replace(scripts=self._owed(job))
-                self._queue.add([_job(name, again, succeeded=job.succeeded)])
+                self._queue.add([_job(job.subject, again, succeeded=job.succeeded)])
         return bool(failed)
+
+    def _needs_repeating(self, failed: _Job) -> bool:
+        """Return whether a failed transition is still current, and no other will replace it."""
+        name = failed.subject
+        busy = self._queue.awaits(name) or self._queue.runs(name)
+        same_role = self._systems[name].role is failed.item.role  # a restart may have changed it
+        return name in self._queue.failed and same_role and not busy and not self._leaving
 
     def abandon(self, system: str, datum: str) -> bool:
         """End the alarm of a removed system, which no transition can end; return whether it did.
@@ -290,7 +317,7 @@ class NotifyScriptRunner:
 
     async def stop(self, limit: float | None = None) -> None:
         """Report STOP, or FAULT for a removed system; see `ProgramQueue.drain`."""
-        self._timers.stopped = True  # this marks the shutdown; `abort` cancels the timers
+        self._timers.stopped = True  # no new timer starts; `abort` cancels the pending one
         for name, system in self._in_order():
             removal_reported = system.removed and system.role is Role.FAULT
             if not (system.finished or removal_reported):
@@ -306,6 +333,8 @@ class NotifyScriptRunner:
         """Stop without reporting anything, and kill the running scripts."""
         self._timers.stop()
         self._queue.abort()
+
+    # The callbacks of the queue
 
     def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
         """Return the lanes of the systems that have taken over what a transition affects."""
@@ -337,12 +366,19 @@ class NotifyScriptRunner:
         if name in self._systems:
             self._systems[name].reported = role
         may_have_stopped_service = bool(scripts) and role is not Role.MASTER
-        if may_have_stopped_service and not self._timers.stopped:
-            for successor in self._listing.successors(name, affects):
-                present = self._systems[successor].role
-                contradicted = successor != name and present not in (role, Role.STOP)
-                if contradicted and not self._queue.awaits(successor):
-                    self._enqueue(successor, present)
+        if may_have_stopped_service and not self._stopped:
+            self._repeat_successors(name, role, affects)
+
+    def _repeat_successors(self, name: str, role: Role, affects: frozenset[str]) -> None:
+        """Report again the role of each system that now lists a part of `affects`, if it differs.
+
+        :param role: the role that the scripts of the system `name` have just reported.
+        """
+        for successor in self._listing.successors(name, affects):
+            present = self._systems[successor].role
+            contradicted = successor != name and present not in (role, Role.STOP)
+            if contradicted and not self._queue.awaits(successor):
+                self._enqueue(successor, present)
 
     def describe(self, jobs: Sequence[_Job]) -> str:
         """Name a transition by its system and role."""
@@ -355,6 +391,8 @@ class NotifyScriptRunner:
             f"{job.subject}: a notify script for {job.state} failed, so its service may be in the"
             f" wrong state ({job.error})"
         )
+
+    # Failed transitions
 
     def _supersedes(self, name: str, failed: _Job) -> bool:
         """Return whether a system continues a removed one, with its services and some resources.
@@ -392,8 +430,16 @@ class NotifyScriptRunner:
         return ProgramFailure(name, role.value, str(failed.error), tuple(sorted(affects)), programs)
 
     @property
+    def _stopped(self) -> bool:
+        """True once `stop` or `abort` has been called."""
+        return self._timers.stopped
+
+    @property
     def _leaving(self) -> bool:
-        return self._timers.stopped or self._reconciler.readiness.leaving
+        """True once this node releases everything, in order to exit or after its removal."""
+        return self._stopped or self._reconciler.readiness.leaving
+
+    # Roles
 
     def _held(self) -> dict[str, list[str]]:
         """Return the members that this node holds, by system."""
@@ -434,19 +480,25 @@ class NotifyScriptRunner:
             if name in yet_to_acquire and system.role is not Role.MASTER:
                 continue
             state = self._reconciler.eligibility.state(name)
-            # keepalived reports a deleted instance as FAULT. Unlike the state, its name is also
-            # "unfit" for an excluded node, unless a role check is the cause.
-            if system.removed or self._reconciler.eligibility.state_name(name) == "unfit":
+            if self._is_at_fault(name, system):
                 state = EligibilityState.UNFIT
             for role in transitions(system.role, name in held, state):
                 self._enqueue(name, role)
             if not system.removed and not listing.departed(name, held.get(name, ())):
                 system.affects = listing.members[name]
 
+    def _is_at_fault(self, name: str, system: _System) -> bool:
+        """Return whether a system in which this node holds nothing reports FAULT."""
+        if system.removed:
+            return True  # as keepalived does for a deleted instance
+        # It does whenever operators see the node as "unfit". That includes a node that is excluded
+        # for a fault, but not one that a role check makes a standby.
+        return self._reconciler.eligibility.state_name(name) == "unfit"
+
     def _stop_released(self) -> None:
         """Report STOP for the released systems, while the shutdown waits for the others."""
         claims = self._reconciler.claims()
-        if self._timers.stopped or not self._reconciler.readiness.exiting:
+        if self._stopped or not self._reconciler.readiness.exiting:
             return
         claimed = [self._systems[name].affects for name in claims if name in self._systems]
         for name, system in self._in_order():

@@ -25,6 +25,11 @@ from flip.wire.claims import Phase
 class Overlap:
     """Blocks data points that overlap unreleased ones from an earlier configuration.
 
+    `remember` builds the waits at the start, and `switch` after a change. `mark` ends those whose
+    record has been released. It finds these in the `dropped` lists of the reconcilers and orphans,
+    so `note_releases` must run before a reconciler clears its list. A reconciler's `overlapped` has
+    its data points that wait.
+
     :param systems: the reconcilers, by system.
     :param hooks: the hooks, by system and event.
     """
@@ -55,10 +60,10 @@ class Overlap:
                 orphans.append(record)
         self._orphaned.remember(orphans)
         kept = [record for records in configured.values() for record in records]
-        self._remember([*orphans, *kept])
+        self._build_waits([*orphans, *kept])
         return configured
 
-    def _remember(self, recorded: Sequence[Held]) -> None:
+    def _build_waits(self, recorded: Sequence[Held]) -> None:
         """Make each data point wait for the departed records that have one of its resources."""
         self._examined = False
         self._groups = [held for held in recorded if held.members != (held.datum,)]
@@ -97,9 +102,12 @@ class Overlap:
 
     def _would_undo(self, held: Held, system: str, datum: str) -> bool:
         """Return whether a record's release could follow, and undo, a data point's acquisition."""
-        if held.system == system:  # the hooks of a configured data point run in order anyway
-            return held.datum != datum or (system, datum) in self._orphaned
-        # The built-in provider knows which system has an address.
+        if (held.system, held.datum) == (system, datum):
+            # One data point's hooks run in order, but an orphan is released independently of them.
+            return (system, datum) in self._orphaned
+        if held.system == system:
+            return True
+        # The built-in provider knows which system has an address, and removes it only for that one.
         hooks = self._hooks[system]["down"], Hook.of_record(held.down)
         return not all(hook.program.provided for hook in hooks)
 
@@ -115,11 +123,11 @@ class Overlap:
             for holding in reconciler.holdings.values()
             if holding.outdated is not None
         )
-        self._remember([*self._orphaned.left(), *outdated])
+        self._build_waits([*self._orphaned.left(), *outdated])
 
     def with_members(self, claims: dict[str, Mapping[str, Phase]]) -> Claims:
         """Add unsure claims on the members of former groups, which a peer may never have known."""
-        self._groups = [
+        self._groups = [  # forget those that have been released
             group for group in self._groups if self._is_left((group.system, group.datum))
         ]
         members: dict[str, dict[str, Phase]] = {}
@@ -128,6 +136,7 @@ class Overlap:
                 members.setdefault(held.system, {}).update(
                     dict.fromkeys(held.members, Phase.UNSURE)
                 )
+        # A real claim on a member prevails over the unsure one.
         return claims | {name: {**unsure, **claims[name]} for name, unsure in members.items()}
 
     def concerns(self, system: str) -> bool:

@@ -74,10 +74,10 @@ class SystemPlacement:
         self._stayed = False  # the last placement was made in STAY mode
         self._timers = Timers(clock)
         self._due = False  # `delay` has elapsed, so the next update places at once
-        self._able: frozenset[str] | None = None  # nodes able to acquire, as of the last update
-        self._stand_ins: dict[str, str] = {}  # by data point whose intended owner is not able
+        self._acquirers: frozenset[str] | None = None  # what `_stand_ins` was computed for
+        self._stand_ins: dict[str, str] = {}  # by data point whose intended owner is no acquirer
         self._own_share: frozenset[str] = frozenset()  # those of them for which this node stands in
-        self._urgent = False  # this node is broken, and hands over to those stand-ins
+        self._hands_over_to_stand_ins = False  # because this node is broken
         self._penalties: dict[str, int] = {}  # as of the last update, without zeros
         self._penalties_changed = -math.inf
         self._configure(config)
@@ -89,18 +89,22 @@ class SystemPlacement:
         self._preferences = preferences_of(config, self._system.name)
 
     def switch(self, config: Config) -> None:
-        """Apply the resource table's new configuration; the next `update` skips `delay`."""
+        """Apply the resource table's new configuration.
+
+        If an input of the placement has changed, the next `update` places without `delay`.
+        """
         before = self._system.type, self._system.data, self._servers, self._preferences
         delay = self._system.delay
         self._configure(config)
         due = self._timers.deadline(self._delayed)
         if due is not None and self._system.delay != delay:
-            moved = due - delay + self._system.delay
+            waiting_since = due - delay
+            moved = waiting_since + self._system.delay
             self._timers.start(moved - self._clock.seconds(), self._delayed)
         if (self._system.type, self._system.data, self._servers, self._preferences) != before:
             self.stop()
             self._eligible = None
-            self._able = None
+            self._acquirers = None
             if not self._topology.single_owner:
                 self.owners = {}
 
@@ -120,7 +124,7 @@ class SystemPlacement:
         old_owners = self.owners
         old_wanted = self.wanted
         old_provisional = self.provisional
-        was_urgent = self._urgent
+        handed_over = self._hands_over_to_stand_ins
         old_stand_ins = self._stand_ins
         self.candidates = self._cluster_view.candidates(self._system.name)
         if not self._topology.single_owner:
@@ -133,8 +137,8 @@ class SystemPlacement:
             self._follow(self.candidates.servers)
         self._place_provisionally(replaced=self.owners is not old_owners)
         # Each of these attributes is replaced when it changes, so comparing identities is enough.
-        same_handover = was_urgent and self._stand_ins is old_stand_ins
-        if self._urgent and not same_handover:
+        same_handover = handed_over and self._stand_ins is old_stand_ins
+        if self._hands_over_to_stand_ins and not same_handover:
             return [*self._system.data]  # the next owner of any data point may have changed
         if (
             self.owners is old_owners
@@ -154,14 +158,20 @@ class SystemPlacement:
     def next_owner(self, datum: str) -> str | None:
         """Return the node for which this one would release a data point.
 
-        Only one working holder waits for an intended owner that is outdated (R7).
+        That is its intended owner, unless that one is outdated and acquires nothing (R7). Then a
+        node without a working hold gives way to the stand-in, and one of two holders gives way to
+        the better one. The remaining holder waits for the intended owner.
         """
         owner = self.owners.get(datum)
         view = self._cluster_view
         if not view.ranks.differing():
             return owner
         holding = self._resource_table.holdings.get(datum)
-        working = holding is not None and holding.phase is Phase.HELD and not self._urgent
+        working = (
+            holding is not None
+            and holding.phase is Phase.HELD
+            and not self._hands_over_to_stand_ins
+        )
         passed_over = view.caretaking.passed_over(self._system.name)
         if passed_over and datum in self._stand_ins and not working:
             return self._stand_ins[datum]
@@ -201,6 +211,7 @@ class SystemPlacement:
         if gone and not gone <= self._cluster_view.able_to_serve(self._system.name):
             remaining = self._eligible & eligible
             self._place(remaining or eligible)
+        # `_eligible` now describes the placement in force, which may be the one just made.
         if eligible == self._eligible and not self._stayed:
             self.stop()
         elif self._eligible and not self._stayed:  # the present owners can serve meanwhile
@@ -209,7 +220,11 @@ class SystemPlacement:
             self._timers.ensure(self._system.delay, self._delayed)
 
     def _track_penalties(self) -> float:
-        """Return the seconds until every node has had time to find what changed a penalty."""
+        """Return the seconds until every node has had time to find what changed a penalty.
+
+        Call it in each update, because it notes when the penalties change. The result is zero or
+        negative if there is nothing to wait for.
+        """
         skew = check_skew(self._system)
         if not skew:
             return 0.0
@@ -320,21 +335,23 @@ class SystemPlacement:
         """
         view = self._cluster_view
         name = self._system.name
-        able = view.stand_ins(name)
-        if able != self._able or replaced:
-            self._choose_stand_ins(able)
+        acquirers = view.stand_ins(name)  # the candidates among the nodes that may acquire
+        if acquirers != self._acquirers or replaced:
+            self._choose_stand_ins(acquirers)
         provisional = view.caretaking.without_macs_in_use(self._system, self._own_share)
         # `update` compares identities, so an equal, newly filtered set must not replace it.
         if provisional is self._own_share or provisional != self.provisional:
             self.provisional = provisional
-        stands_in = bool(view.caretaking.passed_over(name))
-        self._urgent = stands_in and self._me not in able | view.able_to_serve(name)
+        passes_over_peers = bool(view.caretaking.passed_over(name))
+        self._hands_over_to_stand_ins = (
+            passes_over_peers and self._me not in acquirers | view.able_to_serve(name)
+        )
 
-    def _choose_stand_ins(self, able: frozenset[str]) -> None:
+    def _choose_stand_ins(self, acquirers: frozenset[str]) -> None:
         """Place the data points whose intended owner cannot acquire on the nodes that can."""
-        self._able = able
-        waiting = [datum for datum, owner in self.owners.items() if owner not in able]
-        placed = self.compute_owners(able) if able and waiting else {}
+        self._acquirers = acquirers
+        waiting = [datum for datum, owner in self.owners.items() if owner not in acquirers]
+        placed = self.compute_owners(acquirers) if acquirers and waiting else {}
         self._stand_ins = {datum: placed[datum] for datum in waiting if datum in placed}
         self._own_share = frozenset(
             datum for datum, id in self._stand_ins.items() if id == self._me

@@ -61,13 +61,19 @@ def classify(holding: Holding, change: PointChange) -> ChangeEffect:
 
 
 def _classify_unclaimed(holding: Holding, change: PointChange) -> ChangeEffect:
+    """Return the effect on a holding without a claim, which exists only for a cleanup (`down`)."""
     if holding.superseded:
-        fits = change.carries_over
-    elif holding.running is not None:
-        # This cleanup would undo the `alive` of a data point that has gained a member.
-        fits = change.configured and change.same_members
-    else:
-        return ChangeEffect.NONE if change.configured else ChangeEffect.DISCARD
-    if fits or holding.outdated is not None:
-        return ChangeEffect.NONE
-    return ChangeEffect.OUTDATE_CLEANUP
+        # Its claim gave way to a peer's, but the resource may still be active as it was acquired.
+        return ChangeEffect.NONE if change.carries_over else _outdate_cleanup(holding)
+    if holding.running is not None:
+        if change.configured and change.same_members:
+            return ChangeEffect.NONE
+        # The running cleanup could undo the `alive` of a data point that has gained a member.
+        return _outdate_cleanup(holding)
+    # The cleanup has not started, so it can use the new settings, if there are any.
+    return ChangeEffect.NONE if change.configured else ChangeEffect.DISCARD
+
+
+def _outdate_cleanup(holding: Holding) -> ChangeEffect:
+    """Return the effect that keeps the previous settings, unless still earlier ones are kept."""
+    return ChangeEffect.OUTDATE_CLEANUP if holding.outdated is None else ChangeEffect.NONE

@@ -1,10 +1,23 @@
 """Who must give way while configurations differ: the second half of R7.
 
-A node yields only to a node that can serve. This module answers three questions:
+A node yields only to a node that can serve. Every node applies these rules to its own claims:
 
 - `contest`: how does this node's claim rank against the claims that it can read?
 - `hidden_rival`: may a peer need the resource without a claim that this node can read?
+- `yields_system`: must a broken node release all of a failover system?
 - `delays_handover`: must a working owner keep a data point that the placement assigns elsewhere?
+
+Once their views agree, exactly one of two holders must give way. If neither did, the resource would
+keep two owners; if both did, it would have none. A change to one side of a rule therefore needs its
+counterpart on the other side; tests/cluster/test_caretakers.py runs both. This node gives way:
+
+    if it                    to a peer that                             whose counterpart is
+    is any node              serves, ranks higher and is not overruled  this node's lower rank
+    may acquire, is broken   serves, and is an able caretaker           `Duty.broken`
+    may not acquire          is taking, and is an able caretaker        `Duty.overruled`
+    may not acquire          holds, and is the `better_holder`          the same order of servers
+
+The two rows about caretakers do not apply to an able node that `_keeps_together` a system.
 
 `flip.reconciler.caretaking` is the first half: who may acquire.
 
@@ -28,7 +41,7 @@ from typing import NamedTuple
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Roster
-from flip.reconciler.caretaking import Ability, Caretaking, ViewFacts, ability
+from flip.reconciler.caretaking import Ability, Caretaking, Duty, ViewFacts, ability
 from flip.wire.claims import Phase
 from flip.wire.eligibility import eligibility_state
 from flip.wire.messages import Status
@@ -43,7 +56,8 @@ class Contest(NamedTuple):
     """How the peers' claims on a data point rank against this node's.
 
     :ivar outranked: this node must drop its claim.
-    :ivar outranking: every peer drops its claim once this node has one.
+    :ivar outranking: this node may claim before the peers have released, because each of them will
+        give way, or is handing the data point over to this caretaker.
     :ivar vacant: no peer's claim will last.
     :ivar claimants: the peers with which a tie must be broken.
     """
@@ -90,35 +104,40 @@ class Precedence:
         duty = self._caretaking.duty_for(system, datum)
         candidates = self._view.candidates(system).servers
 
-        def is_overruled(id: str) -> bool:
-            return id in duty.overruled or self._ranks.is_outdated(id)
-
-        def lasts(id: str) -> bool:
-            if id in duty.broken:
-                return False  # it gives way to this caretaker
-            if claims[id] is not Phase.UNSURE:
-                return True
-            # A non-candidate or an outdated node releases an unsure claim for any node that wants
-            # it (R4), and never acquires it again by itself.
-            return id in candidates and not is_overruled(id)
-
         # The iterators stop early, which matters when hundreds of new nodes claim everything.
-        lasting = filter(lasts, claims)
-        rival = next(lasting, None)
-        all_yield = rival is None or all(map(is_overruled, chain((rival,), lasting)))
+        lasting = (id for id, phase in claims.items() if self._lasts(id, phase, duty, candidates))
+        first_lasting = next(lasting, None)
+        if first_lasting is None:
+            all_yield = True
+        else:
+            all_yield = all(self._overrules(id, duty) for id in chain((first_lasting,), lasting))
         phases = set(claims.values())
         # Unsure and releasing claims are no reason to yield.
         outranked = not phases.isdisjoint(SERVING) and self._is_outranked(system, datum, claims)
-        # A caretaker claims even before its fellow caretaker has released. Otherwise the data point
-        # would be unclaimed for a moment, and a broken up-to-date node would acquire it.
-        follows_partner = duty.caretaker and not outranked and phases <= HANDING_OVER
+        # A caretaker claims even before the holder, usually its partner, has released. Otherwise
+        # the data point would be unclaimed for a moment, and a broken up-to-date node take it.
+        takes_over = duty.caretaker and not outranked and phases <= HANDING_OVER
         peer_keeps_it = any(claims.get(id) is Phase.HELD for id in duty.unyielding)
         return Contest(
             outranked=outranked,
-            outranking=(all_yield or follows_partner) and not peer_keeps_it,
-            vacant=rival is None,
+            outranking=(all_yield or takes_over) and not peer_keeps_it,
+            vacant=first_lasting is None,
             claimants=claims.keys() - duty.broken,
         )
+
+    def _overrules(self, id: str, duty: Duty) -> bool:
+        """Return whether this node prevails over a peer, as a caretaker or by its higher rank."""
+        return id in duty.overruled or self._ranks.is_outdated(id)
+
+    def _lasts(self, id: str, phase: Phase | None, duty: Duty, candidates: frozenset[str]) -> bool:
+        """Return whether a peer's claim in `phase` keeps a data point from counting as vacant."""
+        if id in duty.broken:
+            return False  # it gives way to this caretaker
+        if phase is not Phase.UNSURE:
+            return True
+        # A non-candidate or an outdated node releases an unsure claim for any node that wants it
+        # (R4), and never acquires it again by itself.
+        return id in candidates and not self._overrules(id, duty)
 
     def _is_outranked(self, system: str, datum: str, claims: Claims) -> bool:
         """Return whether this node must drop its claim for a peer that serves the data point."""
@@ -127,8 +146,10 @@ class Precedence:
         if self._ranks.outranked_by(serving):
             return True
         if self._caretaking.may_acquire(system, datum):
+            # An up-to-date node, or a caretaker, gives way only if it is broken.
             return self._is_broken(system) and self._yields_to_caretaker(system, claims, SERVING)
-        # A caretaker that merely holds the data point may not be able to acquire it either.
+        # Only a taking claim proves that a caretaker may acquire this data point. One that merely
+        # holds it may have kept it from before, just as this node has.
         if self._yields_to_caretaker(system, claims, (Phase.TAKING,)):
             return True
         # Two equally outdated holders follow no placement, and no up-to-date node displaces them.
@@ -160,7 +181,8 @@ class Precedence:
     def better_holder(self, system: str, datum: str) -> str | None:
         """Return the peer that keeps a data point if this node holds it as well.
 
-        Among holders that are not outdated in this node's view, the first candidate wins.
+        Among the holders that do not rank below this node, the first candidate wins. Holders of
+        equal rank have the same servers and compute the same candidates, so they agree on it.
         """
         claims = self._view.present_claimants(system, datum).items()
         holders = {
@@ -177,7 +199,11 @@ class Precedence:
         return None if best == me else best
 
     def hidden_rival(self, system: str, datum: str, phase: Phase | None) -> HiddenRival:
-        """Return whether a peer needs a resource on which this node has a claim in `phase`."""
+        """Return whether a peer needs a resource on which this node has a claim in `phase`.
+
+        A peer whose claims are unreadable possibly does if it can serve (`superseded`), and must be
+        assumed to if it also had a reason to take over (`displaced`).
+        """
         if self._ranks.planning():
             return HiddenRival.NONE
         if self._blocks_successor(system, datum, phase):
@@ -210,26 +236,35 @@ class Precedence:
         """
         if self._newest.received is None:
             return False
-        has_one_owner = self._config.systems[system].type in ONE_OWNER
-        is_broken = self._is_broken(system)
-        if self._newest.is_unchanged(system, datum):
-            is_useless = is_broken and has_one_owner  # otherwise the claims decide
-        else:
-            is_duplicate = self._ranks.separated and has_one_owner
-            is_useless = is_broken or phase is Phase.UNSURE or is_duplicate
-        return is_useless and any(
+        if not self._is_useless(system, datum, phase):
+            return False
+        return any(
             self._advertises_ability(id, name)
             for name in self._newest.successor_systems(system, datum)
             for id in self._newest.up_to_date_servers(name)
         )
 
+    def _is_useless(self, system: str, datum: str, phase: Phase | None) -> bool:
+        """Return whether this outdated node's claim serves no client, or may be a duplicate."""
+        has_one_owner = self._config.systems[system].type in ONE_OWNER
+        is_broken = self._is_broken(system)
+        if self._newest.is_unchanged(system, datum):
+            # Both nodes know it by one name, so `contest` settles all other cases.
+            return is_broken and has_one_owner
+        if is_broken or phase is Phase.UNSURE:
+            return True
+        return self._ranks.separated and has_one_owner  # a peer may hold it under a new name
+
     def delays_handover(self, system: str, datum: str, next_owner: str) -> bool:
         """Return whether this node keeps a data point, although its next owner is ready."""
-        if self._keeps_together(system):
-            return True
-        # The file of a reinstalled host may have the same digest as the revision, but different
-        # settings, so the handover waits until that host runs the revision. If two nodes hold the
-        # data point, only the better one waits.
+        return self._keeps_together(system) or self._awaits_revision(system, datum, next_owner)
+
+    def _awaits_revision(self, system: str, datum: str, next_owner: str) -> bool:
+        """Return whether a handover waits until the next owner runs this node's revision.
+
+        The file of a reinstalled host may have the same digest as the revision, but different
+        settings. If two nodes hold the data point, only the better one waits.
+        """
         if not self._ranks.lacks_revision(next_owner):
             return False
         is_candidate = self._roster.me in self._view.candidates(system).servers

@@ -18,6 +18,8 @@ another one back. While peers serve, time alone therefore never ends a quarantin
 - An operator runs `flip retry`.
 - `alive` succeeds after all, because all nodes are candidates when all have failed.
 
+While the dry run fails, neither of the first two applies, because a retry would fail as well.
+
 `flip.reconciler.quarantine_states` has the transitions. This module feeds them and applies them.
 """
 
@@ -92,7 +94,7 @@ class QuarantineMemory(Memory, frozen=True):
     vanished: tuple[str, ...] | None = None
 
 
-def _vanished(memory: QuarantineMemory) -> set[str]:
+def _read_vanished(memory: QuarantineMemory) -> set[str]:
     """Return the data points that were given up for their losses.
 
     An earlier release says so only in its errors, whose wording can no longer change.
@@ -117,6 +119,23 @@ class Quarantine:
     while it was held. The *version* is a checksum of the hooks. The failures, and a negative trust
     level (see `QuarantineState`), count only for the version under which they occurred.
 
+    The reconciler calls `update` in each pass, and these at the turning points:
+
+        cold start           `start`
+        graceful restart     `resume`, after which `start` does nothing
+        changed system       `switch`
+        replaced reconciler  `history` and `retire` on the old one, `inherit` on the new one
+
+    `_system` and `_hooks` are the configuration that the state is about. The resource table's is
+    the active one. They differ until `switch`, and while a system is being emptied.
+
+    Four records describe the failures:
+
+        `state.stage.failed`  the data points that caused this quarantine, until it ends
+        `given_up`            their errors; `SystemReconciler` removes one when it is held again
+        `_given_up_for_loss`  tells a loss from a failed `alive`, for those in `given_up`
+        `_losses`             counts the losses that lead to a quarantine, and outlasts it
+
     :ivar given_up: the data points that this node gave up on, each with its error.
     """
 
@@ -130,7 +149,7 @@ class Quarantine:
     ) -> None:
         self.state = QuarantineState()
         self.given_up: dict[str, str] = {}
-        self._vanished: set[str] = set()  # those of `given_up` that are there for their losses
+        self._given_up_for_loss: set[str] = set()
         self._resource_table = resource_table
         self._clock = clock
         self._eligibility = eligibility
@@ -139,7 +158,9 @@ class Quarantine:
         self._name = resource_table.system.name
         self._system = resource_table.system
         self._hooks = resource_table.hooks
-        self._version = _checksum(self._system, self._hooks)  # of the hooks that the state is about
+        self._version = _read_version(
+            self._system, self._hooks
+        )  # of the hooks that the state is about
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
         self._losses: dict[str, tuple[int, float]] = {}  # by data point: count and latest time
         self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
@@ -186,7 +207,7 @@ class Quarantine:
         points = self._system.points
         losses = {datum: loss for datum, loss in self._losses.items() if datum in points}
         given_up = dict(self.given_up)
-        vanished = tuple(sorted(self._vanished & given_up.keys()))
+        vanished = tuple(sorted(self._given_up_for_loss & given_up.keys()))
         return QuarantineMemory(
             self.state, self._version, given_up, losses, self._tolerated, vanished
         )
@@ -199,7 +220,7 @@ class Quarantine:
         self._resumed = True
         self.given_up = dict(memory.given_up)
         self._losses = dict(memory.losses)
-        self._vanished = _vanished(memory)
+        self._given_up_for_loss = _read_vanished(memory)
         if isinstance(self.state.stage, Quarantined):
             self._eligibility.add(self.state.stage.cause, (self._name,))
         self.switch()
@@ -213,8 +234,10 @@ class Quarantine:
         if history is None:
             self.start(())
         else:
-            memory, self._system, self._hooks = history
-            self.resume(memory)
+            # `resume` ends with `switch`, which compares these with the active configuration.
+            self._system = history.system
+            self._hooks = history.hooks
+            self.resume(history.memory)
 
     def switch(self) -> None:
         """Apply the resource table's new configuration."""
@@ -222,10 +245,11 @@ class Quarantine:
         hooks = self._resource_table.hooks
         if not system.data:
             return  # it is being emptied, and its successor inherits the state
+        # These two steps compare with the previous configuration, so they precede its replacement.
         outlasts = self.outlasts(system, hooks)
         if isinstance(self.state.stage, Quarantined) and system.hook_timeout < self._timeout:
             self._tolerated = self._timeout
-        self._version = _checksum(system, hooks)
+        self._version = _read_version(system, hooks)
         self._system = system
         self._hooks = hooks
         self.given_up = {
@@ -235,20 +259,29 @@ class Quarantine:
 
     def outlasts(self, system: System, hooks: Mapping[str, Hook]) -> bool:
         """Return whether the failures so far would also have occurred with this configuration."""
-        failed = [datum for datum in self._failed(self._system) if datum in system.points]
-        members = {member for datum in failed for member in self._system.points[datum].members}
-        listed = (member for point in system.points.values() for member in point.members)
-        with_old_timeout = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
-        old_hooks = self._suspect_hooks(self._hooks)
-        new_hooks = self._suspect_hooks(hooks)
         if system.type not in ONE_OWNER:
             return False  # a replicated system has no quarantine
-        if system.hook_timeout > self._timeout or not members.issubset(listed):
-            return False  # more time, or fewer members, may be enough to succeed
-        if _checksum(self._system, self._hooks) != self._version:
+        if system.hook_timeout > self._timeout:
+            return False  # more time may be enough to succeed
+        failed = [datum for datum in self._failed(self._system) if datum in system.points]
+        if not self._keeps_members(failed, system):
+            return False  # the removed member may have been the cause
+        if _read_version(self._system, self._hooks) != self._version:
             return False  # the hooks have changed since the failures, for example on disk
-        old_version = _checksum(self._system, old_hooks, failed)
-        return old_version == _checksum(with_old_timeout, new_hooks, failed)
+        return self._runs_the_same(failed, system, hooks)
+
+    def _keeps_members(self, failed: list[str], system: System) -> bool:
+        """Return whether a new configuration still lists all members of the failed data points."""
+        members = {member for datum in failed for member in self._system.points[datum].members}
+        listed = (member for point in system.points.values() for member in point.members)
+        return members.issubset(listed)
+
+    def _runs_the_same(self, failed: list[str], system: System, hooks: Mapping[str, Hook]) -> bool:
+        """Return whether the failed data points keep their hooks and config, timeout aside."""
+        with_old_timeout = dataclasses.replace(system, hook_timeout=self._system.hook_timeout)
+        old_version = _read_version(self._system, self._suspect_hooks(self._hooks), failed)
+        new_version = _read_version(with_old_timeout, self._suspect_hooks(hooks), failed)
+        return old_version == new_version
 
     def _suspect_hooks(self, hooks: Mapping[str, Hook]) -> dict[str, Hook]:
         """Return the hooks, without those for verification if it was `alive` that failed."""
@@ -278,12 +311,12 @@ class Quarantine:
             if isinstance(self.state.stage, Free):
                 self._follow_edited_hooks()  # an earlier edit must not end this quarantine
             self.given_up[datum] = error
-            self._vanished.discard(datum)
+            self._given_up_for_loss.discard(datum)
             self._feed(GaveUp(ExclusionCause.ALIVE_FAILED, datum, self._holds_any()))
 
     def start_failed(self, datum: str) -> bool:
         """Return whether this node gave up on a data point because `alive` failed."""
-        return datum in self.given_up and datum not in self._vanished
+        return datum in self.given_up and datum not in self._given_up_for_loss
 
     def lost(self, datum: str, failing_for: float = 0.0) -> None:
         """Record that a held resource disappeared and is being restored.
@@ -294,10 +327,10 @@ class Quarantine:
         :param failing_for: the seconds for which it is known not to have worked.
         """
         now = self._clock.seconds()
-        times, last = self._losses.get(datum, (0, -math.inf))
-        if now - last < BRIEF:
-            return
-        worked_for = now - last - failing_for
+        times, last_loss = self._losses.get(datum, (0, -math.inf))
+        if now - last_loss < BRIEF:
+            return  # it is the same incident
+        worked_for = now - last_loss - failing_for
         times = times + 1 if worked_for < CALM else 1
         self._losses[datum] = times, now
         self._feed(QuarantineEvent.VANISHED)
@@ -305,16 +338,17 @@ class Quarantine:
             self._follow_edited_hooks()  # an earlier edit must not end this quarantine
             verb = "stopped working" if self._system.units else "disappeared"
             self.given_up[datum] = f"{verb} {times} times"
-            self._vanished.add(datum)
+            self._given_up_for_loss.add(datum)
             vanishing = GaveUp(ExclusionCause.VANISHING, datum, self._holds_any())
             self._feed(vanishing, f"{datum} {self.given_up[datum]}")
 
     def repaired(self, datum: str) -> None:
         """Keep the time that a slow repair has taken from counting as time without failure."""
         if datum in self._losses:
-            times, last = self._losses[datum]
-            # Less `BRIEF`, so that a crash right after the start counts as a new one.
-            self._losses[datum] = times, max(last, self._clock.seconds() - BRIEF)
+            times, last_loss = self._losses[datum]
+            # Date the loss as late as possible, such that a crash from now on is a new incident.
+            latest = self._clock.seconds() - BRIEF
+            self._losses[datum] = times, max(last_loss, latest)
 
     def reset(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""
@@ -328,9 +362,8 @@ class Quarantine:
         for ended in sorted(before.keys() - self._unfit.keys()):
             self._feed(Resolved(f"{ended.cause.name} {ended.subject}", before[ended]))
         failed = self._failed(self._resource_table.system)
-        # A data point leaves `given_up` when its `alive` succeeds.
         regained = any(self._holds(datum) for datum in failed if datum not in self.given_up)
-        claimed = any(map(self._claims, failed))
+        claimed = any(map(self._has_recorded_claim, failed))
         testable = self._dry_runner is not None
         self._feed(Claims(self._holds_any(), regained, claimed, testable))
 
@@ -349,22 +382,25 @@ class Quarantine:
             tick = QuarantineTick(system.retry_after, steady=False, served=False, disturbs=False)
             self._become(step(self.state, tick, now))
         elif not self._follow_edited_hooks():
-            failed = self._failed(system)
-            losses = (self._losses[datum] for datum in failed if datum in self._losses)
-            last_loss = max((time for _, time in losses), default=None)
-            is_calm = last_loss is None or now - last_loss >= CALM
-            suspects = failed or system.data  # a quarantine from a previous run may name none
-            tick = QuarantineTick(
-                self._system.retry_after,
-                steady=all(map(self._holds, failed)) and is_calm,
-                served=any(map(self._served, suspects)),
-                disturbs=any(map(self._served, system.data)),
-            )
-            self._become(step(self.state, tick, now))
+            self._become(step(self.state, self._review_tick(system, now), now))
+
+    def _review_tick(self, system: System, now: float) -> QuarantineTick:
+        """Collect the facts for the periodic review of a quarantine."""
+        failed = self._failed(system)
+        losses = (self._losses[datum] for datum in failed if datum in self._losses)
+        last_loss = max((time for _, time in losses), default=None)
+        is_calm = last_loss is None or now - last_loss >= CALM
+        suspects = failed or system.data  # a quarantine from a previous run may name none
+        return QuarantineTick(
+            self._system.retry_after,
+            steady=all(map(self._holds, failed)) and is_calm,
+            served=any(map(self._served, suspects)),
+            disturbs=any(map(self._served, system.data)),
+        )
 
     def _follow_edited_hooks(self) -> bool:
         """Forget the failures of hooks whose files have changed since; return whether they have."""
-        version = _checksum(self._system, self._hooks)
+        version = _read_version(self._system, self._hooks)
         if version == self._version:
             return False
         self._version = version
@@ -405,9 +441,9 @@ class Quarantine:
             self._journal.note_event("let-in", text, EventDetails(self._name))
             self._eligibility.remove(before.cause, self._name)
         elif isinstance(before, Quarantined) and isinstance(stage, Quarantined):
-            running = stage.dry_run in (DryRun.FIRST, DryRun.REPEATED)
-            if running and stage.dry_run is not before.dry_run:
-                self._dry_run()
+            is_requested = stage.dry_run in (DryRun.FIRST, DryRun.REPEATED)
+            if is_requested and stage.dry_run is not before.dry_run:
+                self._dry_run()  # last, because its result may call this method again at once
 
     def _describe(self, cause: ExclusionCause, description: str = "") -> str:
         description = description or cause.describe(self._system.started_parts)
@@ -449,8 +485,11 @@ class Quarantine:
         holders = (id for id, phase in claims.items() if phase is Phase.HELD)
         return any(states.get(id) is not EligibilityState.UNFIT for id in holders)
 
-    def _claims(self, datum: str) -> bool:
-        """Return whether a data point is claimed, other than for the cleanup of a new system."""
+    def _has_recorded_claim(self, datum: str) -> bool:
+        """Return whether a data point is claimed, and was once more than an unsure claim.
+
+        That leaves out the claims that a node merely assumes in order to clean up a new system.
+        """
         holding = self._resource_table.holdings.get(datum)
         return holding is not None and holding.phase is not None and holding.recorded
 
@@ -478,10 +517,10 @@ def inheritances(
     return {name: histories[min(former, key=rank)] for name, former in origins if former}
 
 
-def _checksum(
+def _read_version(
     system: System, hooks: Mapping[str, Hook], data: Collection[str] | None = None
 ) -> int:
-    """Return a number that changes with the hook programs and their configuration.
+    """Return a checksum of the hooks' configuration, and of their files' times and sizes on disk.
 
     :param data: the data points whose own configuration counts; by default, all.
     """

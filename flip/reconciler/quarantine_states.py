@@ -1,7 +1,16 @@
 """The quarantine of one system (R3), as a pure state machine.
 
-`flip.reconciler.quarantine` lists the rules. A state records when the wait began, and the times of
-the reviews follow from the present `retry_after`.
+A node that fails to hold a resource is ineligible until it shows recovery, because each retry
+disrupts clients. `flip.reconciler.quarantine` supplies the inputs. A state records when the wait
+began, and the times of the *reviews* follow from the present `retry_after`.
+
+Each quarantine lowers the *trust* level by one, and holding resources for `CALM` restores it:
+
+    trust       meaning
+    1           proven: the next quarantine ends with one retry
+    0           no history; a cold start that finds a recorded hold makes it 1
+    -1          a vacancy ends the quarantine after one period
+    -2 or less  that takes 2, 4 ... periods if it could disturb peers; a cold start is quarantined
 """
 
 from __future__ import annotations
@@ -24,7 +33,15 @@ ROUNDING = 1e-6  # the share of a review period by which a timer may fire early
 
 
 class DryRun(enum.Enum):
-    """The progress of the provider's dry runs. The values are stored in restart tickets."""
+    """The progress of the provider's dry runs. The values are stored in restart tickets.
+
+    The caller starts a dry run whenever the state becomes `FIRST` or `REPEATED`.
+
+        UNTRIED -> FIRST       at the first pass of a quarantine for a failing `alive`
+        FIRST -> PASSED        or FAILED, by its result
+        FAILED -> REPEATED     at each review
+        REPEATED -> FAILED     if it fails again; if it passes, the quarantine ends
+    """
 
     UNTRIED = "untried"
     FIRST = "first"  # is running
@@ -208,7 +225,7 @@ def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Q
     if isinstance(input, QuarantineEvent):
         return replace(stage, dry_run=_DRY_RUNS.get((stage.dry_run, input), stage.dry_run))
     if stage.cause is not ExclusionCause.ALIVE_FAILED:
-        return stage
+        return stage  # a successful `alive` says nothing about a resource that disappears later
     if isinstance(input, GaveUp) and input.cause is stage.cause:
         return replace(stage, failed=stage.failed | {input.datum})
     if isinstance(input, Claims):
@@ -218,18 +235,20 @@ def _while_quarantined(stage: Quarantined, input: Input, now: float) -> Free | Q
 
 def _after_claims(stage: Quarantined, claims: Claims, now: float) -> Free | Quarantined:
     """Follow this node's claims during a quarantine for a failing `alive`."""
-    if claims.regained or (claims.holds and not stage.held):
+    holds_for_first_time = claims.holds and not stage.held
+    if claims.regained or holds_for_first_time:
         return Free("the resources have started")
     if claims.testable and stage.dry_run is DryRun.UNTRIED:
         stage = replace(stage, dry_run=DryRun.FIRST)
-    if stage.claimed and not claims.claimed:  # only now can the peers acquire them
+    has_just_released = stage.claimed and not claims.claimed
+    if has_just_released:  # only now can the peers acquire them
         stage = replace(stage, since=now, reviewed=now)
     return replace(stage, claimed=claims.claimed)
 
 
 def _review(stage: Quarantined, trust: int, tick: QuarantineTick, now: float) -> Free | Quarantined:
     """Decide, once per period, whether a quarantine ends."""
-    if stage.dry_run is DryRun.FAILED:
+    if stage.dry_run is DryRun.FAILED:  # a retry would fail as well, so only a dry run is tried
         return replace(stage, reviewed=now, dry_run=DryRun.REPEATED)
     if stage.earned:
         return Free("retrying once because this node was stable before", retrying=True)

@@ -158,7 +158,7 @@ class Readiness:
         self._scheduler.ask()
 
     def leaves(self, system: str) -> bool:
-        """Return whether this node is releasing everything in a system in order to exit."""
+        """Return whether this node is releasing everything in a system, because it leaves it."""
         return self.leaving or system in self._vacating
 
     def stop(self) -> None:

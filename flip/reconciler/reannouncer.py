@@ -44,7 +44,8 @@ class Reannouncer:
         self._clock = clock
         self._answered = answered
         self._monitored = monitored
-        # Ordered, so that hook order is deterministic. True: the peer may already have released.
+        # The conflicts, ordered so that hook order is deterministic. False: a peer was
+        # seen to hold it, and must still do so. True: it may have released; this replaces False.
         self._conflicts: dict[Point, bool] = {}
         self.switch(config)
 
@@ -53,7 +54,8 @@ class Reannouncer:
         # If both sides of a partition can take over, a returning peer may have served anything,
         # even if it no longer claims it.
         self._two_sided = config.two_sided
-        # A probe's first try has to time out before its answer is late.
+        # The longest time between two answers of a working peer: until it is probed again, and
+        # until the first of that probe's tries has timed out.
         self._answer_period = rotation(config) + config.ping_timeout / TRIES
         self._conflicts = {
             (name, datum): maybe_released
@@ -89,7 +91,7 @@ class Reannouncer:
         if reconciler is None or not reconciler.single_owner:
             return
         released = filterfalse(phases.__contains__, data)
-        reconciler.announce(released)
+        reconciler.announce(released)  # skips those that this node neither holds nor is starting
         if Phase.HELD in phases.values():
             for datum in data:
                 if phases.get(datum) is Phase.HELD:
@@ -102,9 +104,10 @@ class Reannouncer:
         node's claim or on losing quorum, so its current claims prove nothing. It already knew of
         the claims made before its last answer.
         """
-        answered = self._answered.get(member, math.inf)
+        answered = self._answered.get(member, math.inf)  # if it never has, nothing is suspected
         recent = self._clock.seconds() - answered <= self._answer_period
-        if (recent or self._monitored(member)) and not returned:
+        is_in_contact = recent or self._monitored(member)
+        if is_in_contact and not returned:
             return  # the peer answers its regular probes, so packets were only reordered
         for name, reconciler in self._systems.items():
             if reconciler.single_owner:
