@@ -12,7 +12,7 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
 3. Eligibility: whether this node may own the data points of a system.
        drains, eligibility, failback, pauses, quarantine, readiness, roles
 4. One system: places its data points, and runs and verifies their hooks.
-       attempts, claim_conflicts, placement, situations, starts, system, verification
+       attempts, claim_conflicts, hook_dispatch, placement, situations, starts, system, verification
 5. All systems: the reconciler itself, and what concerns several systems or configurations.
        alarms, former_holders, lease_barriers, mismatch, orphaned, overlap, reannouncer, reconciler,
        succession, summary_exchange

@@ -118,13 +118,14 @@ class Reconciler:
         self.eligibility = Eligibility(clock, self._scheduler, membership, hooks)
         # An unsure record is one that the previous run never confirmed, so it shows no history.
         only_unsure = {held.phase for held in journal.held()} == {Phase.UNSURE}
+        may_be_new_node = not journal.clean or only_unsure
         self.readiness = Readiness(
             clock,
             membership,
             self._scheduler,
             self.eligibility,
             **readiness_timing(config, listed),
-            new=not journal.clean or only_unsure,
+            new=may_be_new_node,
         )
         self.failback = Failback(
             config, hooks, self.eligibility, self.cluster_view, journal, membership, self._claims_in
@@ -154,7 +155,7 @@ class Reconciler:
         # Of several obstacles to a data point, the first that was added is reported.
         self.cluster_view.add_obstacle(self._overlap.obstacle, self._overlap.concerns, always=True)
         self.cluster_view.add_obstacle(barriers.obstacle, barriers.concerns, always=True)
-        self._succession = Succession(config, self.systems, self.cluster_view)
+        self._succession = Succession(config, self.systems, self.cluster_view)  # adds two more
         self.former_holders = FormerHolders(config, clock, membership, journal)
         self.cluster_view.add_obstacle(
             self.former_holders.obstacle, self.former_holders.concerns, always=True
@@ -205,7 +206,8 @@ class Reconciler:
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:
         """Return the configuration and hooks to use until outgoing systems are empty.
 
-        Outgoing systems that are already empty are removed here. `switch` must be called next.
+        This already begins the change: it removes the empty outgoing systems, and gives the final
+        configuration to `former_holders` and `replacements`. `switch` must be called next.
         """
         self.former_holders.switch(config)
         self.replacements.switch(config.systems, hooks)
@@ -215,7 +217,7 @@ class Reconciler:
         for system in outgoing:
             if not system.holdings:
                 if system.system.name in config.me.systems:  # `switch` recreates it
-                    system.quarantine.retire()
+                    system.quarantine.retire()  # its exclusion would outlast it
                 system.stop()
                 del self.systems[system.system.name]
                 self._grants.retire(system.system.name)
@@ -311,7 +313,10 @@ class Reconciler:
         }
 
     def claim_added(self, before: Config) -> None:
-        """Claim as unsure the data points that an earlier configuration did not have."""
+        """Claim as unsure the data points that an earlier configuration did not have.
+
+        A member that has lost its state needs this for the first revision that it learns.
+        """
         for name, system in self.systems.items():
             known = before.systems[name].points if name in before.me.systems else ()
             system.claim_unsure([datum for datum in system.system.data if datum not in known])
@@ -422,7 +427,8 @@ class Reconciler:
         if self._timers.stopped:
             return
         self._grants.member_changed(change)
-        touched = self.cluster_view.learn(change)
+        touched = self.cluster_view.learn(change)  # the data points whose claims have changed
+        # These are the data points that may no longer have to wait for a former holder.
         if freed := self.former_holders.member_changed(change):
             self._claims_changed(freed)
         if touched:
@@ -434,7 +440,7 @@ class Reconciler:
         if _affects_all_decisions(change):
             self._mark_all()
         elif self.cluster_view.ranks.mismatch_persists and change.member != self._config.id:
-            self._scheduler.ask()  # the alarm names a revision, which is published after the rank
+            self._scheduler.ask()  # the mismatch alarm names the peer's revision, which comes later
 
     def _forward_releases(self, change: Change, touched: Iterable[Point]) -> None:
         """Pass an outdated peer's releases on to the next owners, which it may not know (R7)."""
@@ -459,7 +465,8 @@ class Reconciler:
         if self._timers.stopped:
             return
         if self._membership.has_quorum != self._had_quorum:
-            # Without quorum, this node cannot see which peers announce the same resources.
+            # Without quorum, this node cannot see which peers announce the same resources, so it
+            # announces its own again whenever it loses or regains quorum (R6).
             self._had_quorum = self._membership.has_quorum
             ticket = self._ticket
             self._ticket = None
@@ -488,11 +495,12 @@ class Reconciler:
         if self._timers.stopped:
             return
         self._membership.check_stall()  # detect a stall first, or this node may seem ready
-        if note_voted_down(
+        is_new_failure = note_voted_down(
             self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
-        ):
+        )
+        if is_new_failure:
             self.failback.voted_down()
-        self.cluster_view.ranks.apply(MismatchEvent.SEPARATED)
+        self.cluster_view.ranks.apply(MismatchEvent.SEPARATED)  # peers may have taken over (R7)
         self.roles.update(voted_down=True)
         self._reannouncer.repeat()
 
@@ -551,7 +559,7 @@ class Reconciler:
                 system.run_hooks()
 
     def _update_eligibility(self) -> None:
-        """Update and publish this node's eligibility."""
+        """Update and publish this node's eligibility, and its comparisons of summaries (R7)."""
         for system in self.systems.values():
             system.quarantine.update()
         self.roles.update()
@@ -562,14 +570,14 @@ class Reconciler:
             self._membership.own.amend(comparisons=comparisons)
 
     def _update_placements(self) -> None:
-        """Update the placement of every system."""
+        """Update each system's placement, announce after conflicts, and mark what is unblocked."""
         for name, system in self.systems.items():
             system.update(self.readiness, self.eligibility.state(name))
         self._reannouncer.announce_conflicts()
         self._overlap.mark()
         if self.readiness.open:
             self._succession.mark()
-            if self.cluster_view.ranks.planning():
+            if self.cluster_view.ranks.planning():  # no present peer has a newer configuration
                 self.cluster_view.ranks.apply(MismatchEvent.UP_TO_DATE)
 
     def _publish(self) -> None:
@@ -646,6 +654,7 @@ def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any
     return {
         "delay": _delay(systems),
         "timeout": config.ping_timeout,
+        # How long a node with quorum may take to become ready, before it is ineligible.
         "patience": 2 * (config.ping_timeout + config.gossip_interval),
         "large": _is_large(config),
     }

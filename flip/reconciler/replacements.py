@@ -1,8 +1,9 @@
 """Finds the `down` hook that releases a resource whose recorded program is gone (R4).
 
 A new `down` program is trusted with the resources of its predecessor. That also holds if the same
-change has renamed, moved or reconfigured them: they are released as if the program had been
-replaced first, by the new one, with the recorded system, members and config.
+change has renamed, moved or reconfigured them. For example, a change renames the system `a` to
+`b`, and replaces its `down` program `old-down`, which is deleted, by `new-down`. The resources of
+`a` are then released by `new-down`, with the system name, members and config that were recorded.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ class Replacements:
         self._systems = systems
         self._hooks = hooks
         self._listers: dict[str, set[str]] | None = None  # `_listers(systems)`, on first use
-        # By system and resource, all systems that listed the resource when that one last did.
+        # For (system, resource): all systems that listed the resource, in the latest earlier
+        # configuration in which this system listed it.
         self._former: dict[tuple[str, str], set[str]] = {}
 
     def switch(self, systems: Systems, hooks: Hooks) -> None:
@@ -44,13 +46,20 @@ class Replacements:
         self._listers = None
 
     def recall(self, earlier: Systems) -> None:
-        """Note the systems of an earlier configuration."""
+        """Note the systems of an earlier configuration, whether or not this run has used it.
+
+        One that ran no programs has left no `down` program to replace.
+        """
         if any(system.runs_programs for system in earlier.values()):
             for resource, names in _listers(earlier).items():
                 self._former.update({(name, resource): names for name in names})
 
     def find(self, call: HookCall) -> Hook | None:
-        """Return the one configured hook that releases all members of a call, if it differs."""
+        """Return the configured `down` hook to use in place of a call's hook, or None.
+
+        There is none if a member belongs to no system of this node, or if the members' systems have
+        different hooks, or if that hook is missing too, or is the one that the call already has.
+        """
         names = {self._successor(call.system, resource_of(member)) for member in call.members}
         if not names <= self._hooks.keys():
             return None
@@ -61,12 +70,16 @@ class Replacements:
     def _successor(self, system: str, resource: str) -> str:
         """Return the system of this node that has taken over a resource, or else its former one.
 
-        A system that already had a resource of that name means a different thing by it.
+        Only a system that has newly listed the resource counts. One that listed the same name
+        before has a resource of its own under that name.
         """
         if self._listers is None:
             self._listers = _listers(self._systems)
         listers = self._listers.get(resource, set())
-        gained = listers - self._former.get((system, resource), listers)
+        former_listers = self._former.get((system, resource))
+        if former_listers is None:
+            return system
+        gained = listers - former_listers
         moved = len(gained) == 1 and system not in listers and gained <= self._hooks.keys()
         return gained.pop() if moved else system
 

@@ -4,6 +4,24 @@ A `Holding` is the state of one data point, including the phase of this node's c
 `SystemReconciler` changes claims through the `ResourceTable`, which keeps the journal and the
 published claims in step. Each journal record has the `down` hook, members and config that release
 the resource, even after a crash or a configuration change (R4).
+
+A claim has its phase in three places. They are equal, with these exceptions:
+
+===============================================  ==========  ===========================
+holding                                          peers see   the journal has
+===============================================  ==========  ===========================
+taking, with settings that have since changed    releasing   as in the other rows
+never seen live here (`fresh` or `vague`)        its phase   taking
+taking, but the resource may predate the claim   taking      unsure
+unsure, restored from a record                   unsure      the phase of that record
+none, because a peer has `superseded` the claim  no claim    unsure, until `down` has run
+===============================================  ==========  ===========================
+
+A *cleanup* is a `down` that runs without a claim, in case the resource is still active. A holding
+is *outdated* if its resource was acquired with settings that have since changed;
+`Holding.outdated` is then the record with those settings. The *provider* is the built-in code that
+manages VIPs; a hook is `provided` if it stands for that instead of a program. `Hook.recorded` is a
+hook's command in the form that the journal stores, and is empty while its program is missing.
 """
 
 from __future__ import annotations
@@ -30,7 +48,8 @@ class ResourceTable:
     """The holdings of one system, by data point, and the hook calls that act on them.
 
     :param me: this node's ID.
-    :param hooks: the system's hooks, by event: "alive", "down" and optionally "verify".
+    :param hooks: the system's hooks, by event: "alive", "down" and optionally "verify". A `verify`
+        that covers only the service, and not the whole data point, has the key `VERIFY_SERVICE`.
     :ivar paused: whether the operator has paused the system, so that only VIPs are verified.
     """
 
@@ -79,7 +98,10 @@ class ResourceTable:
     @property
     def held(self) -> int:
         """The number of configured data points that this node holds."""
-        return self.claims().bits.get(Phase.HELD, 0).bit_count() if self.system.data else 0
+        if not self.system.data:
+            return 0  # an emptied system keeps the bitmaps of its former data points
+        held_bitmap = self.claims().bits.get(Phase.HELD, 0)  # one bit per data point
+        return held_bitmap.bit_count()
 
     def remember(
         self, recorded: Iterable[Held], *, complete: bool, adopt: bool = False
@@ -111,17 +133,18 @@ class ResourceTable:
         alike = self._is_alike(held.datum, held.down, held.members, held.config)
         outdated = None if alike else held
         if held.phase is Phase.UNSURE and not self.hooks["down"].runnable:
-            self.holdings[held.datum] = Holding(cleaning=True, superseded=True, outdated=outdated)
+            # `supersede` leaves such a record. A claim without `down` would block the peers.
+            self.holdings[held.datum] = _superseded(outdated)
             return
         if alike and not self._down:
-            self._down = held.down
+            self._down = held.down  # the program is missing, so this is the last known one
         self.holdings[held.datum] = Holding(
             Phase.UNSURE,
             # An unsure record was inherited by the previous run and never confirmed.
             recorded=held.phase is not Phase.UNSURE,
             outdated=outdated,
             vague=held.phase is Phase.TAKING,
-            unadopted=self._unadopted(held) if alike else None,
+            unadopted=self._left_by_replaced_hook(held) if alike else None,
         )
         same_down = held.down == self.hooks["down"].recorded
         if adopt and alike and held.phase is Phase.HELD and same_down:
@@ -154,17 +177,21 @@ class ResourceTable:
     def _assumed(self) -> Holding:
         """Return the holding for a resource that may be active here without a record."""
         # Without its hooks, a claim would block the peers until the programs appear.
-        return Holding(Phase.UNSURE) if self.equipped else Holding(cleaning=True)
+        return Holding(Phase.UNSURE) if self.equipped else _pending_cleanup()
 
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
-        """Handle data points that a previous run may have left without a record."""
+        """Handle data points that a previous run may have left without a record.
+
+        :param complete: whether a missing record proves that there was no claim. Otherwise each
+            data point is claimed as unsure.
+        """
         for datum in data:
             if datum in self.holdings:
                 continue
             if not complete:
                 self.holdings[datum] = self._assumed()
             elif self.system.remove_on_start:
-                self.holdings[datum] = Holding(cleaning=True)
+                self.holdings[datum] = _pending_cleanup()
 
     def switch(self, system: System, hooks: Mapping[str, Hook], *, leaving: bool = False) -> None:
         """Apply a new configuration.
@@ -176,8 +203,10 @@ class ResourceTable:
         :param leaving: this node will acquire nothing, so added data points need no cleanup.
         """
         before = self.system
-        records = [self._as_acquired(datum) for datum in self.holdings]
+        # These must be taken before `_configure` replaces the settings that they record.
+        records = [self._active_record(datum) for datum in self.holdings]
         new_alive = self.hooks["alive"].recorded != hooks["alive"].recorded
+        # The kernel lifetime of the addresses counts as a part of the hooks.
         same_hooks = _commands(self.hooks) == _commands(hooks) and _lease(before) == _lease(system)
         self._configure(system, hooks)
 
@@ -199,8 +228,8 @@ class ResourceTable:
         if system.data:  # an emptied system keeps its bitmaps, which are cheaper than names
             self._claims = Phases(system.data).amended(self._claims)
 
-    def _as_acquired(self, datum: str) -> Held:
-        """Return the record of a holding's resource under the active configuration."""
+    def _active_record(self, datum: str) -> Held:
+        """Return a holding's record with the active settings, even if the holding is outdated."""
         phase = self.holdings[datum].phase
         members, config = self.present(datum)
         recorded_phase = Phase.UNSURE if phase is None else phase
@@ -217,7 +246,7 @@ class ResourceTable:
         change = PointChange(
             configured=configured,
             carries_over=alike,
-            reverted=configured and outdated is not None and self._is_present(outdated),
+            reverted=configured and outdated is not None and self._matches_active(outdated),
             same_hooks=same_hooks,
             same_members=members == record.members,
             same_config=config == record.config,
@@ -255,7 +284,7 @@ class ResourceTable:
                 holding.reinstate()
                 self._changed[datum] = holding.published
             case ChangeEffect.CHANGE_HOOKS:
-                unadopted = self._unadopted(holding.unadopted or record)
+                unadopted = self._left_by_replaced_hook(holding.unadopted or record)
                 holding.change_hooks(unadopted, new_alive=new_alive)
                 self._record(datum, record.phase)
             case ChangeEffect.RECORD:
@@ -265,19 +294,19 @@ class ResourceTable:
         """Treat the data points that a change has added like unrecorded ones at startup."""
         data_before = frozenset(before.data)
         added = [datum for datum in self.system.data if datum not in data_before]
-        # In an exclusive system, they are released first.
+        # In an exclusive system, they become unsure claims, which are released first.
         self._suspect(added, complete=not self.system.exclusive)
         for datum in added:
             holding = self.holdings.get(datum)
             if holding is not None and holding.phase is Phase.UNSURE:
                 self._record(datum, Phase.UNSURE)
 
-    def _unadopted(self, held: Held) -> Held | None:
+    def _left_by_replaced_hook(self, held: Held) -> Held | None:
         """Return a hook's record if the provider has replaced that hook, and cannot undo it."""
         replaced = held.down and not Hook.of_record(held.down).provided
         return held if replaced and self.hooks["down"].provided else None
 
-    def _is_present(self, held: Held) -> bool:
+    def _matches_active(self, held: Held) -> bool:
         """Return whether a record matches the active configuration, including the hook."""
         alike = self._is_alike(held.datum, held.down, held.members, held.config)
         return alike and held.down in ((), self._down)  # empty if the program was missing
@@ -335,10 +364,13 @@ class ResourceTable:
         return self._journal.members(self.system.name, datum)
 
     def drop(self, datum: str) -> None:
-        """Remove a released or withdrawn data point; a pending cleanup is preserved."""
+        """Remove the holding of a released or withdrawn data point, and `forget` its claim.
+
+        If the claim has deferred a cleanup, a new holding keeps that pending.
+        """
         holding = self.holdings.pop(datum)
         if holding.phase is not None and holding.cleaning:
-            self.holdings[datum] = Holding(cleaning=True)
+            self.holdings[datum] = _pending_cleanup()
         self.forget(datum)
 
     def cannot_release(self, holding: Holding) -> bool:
@@ -350,14 +382,16 @@ class ResourceTable:
 
         The claim could no longer prevent a second owner, but would block every later handover. The
         journal keeps an unsure record until `down` has run, which later runs do not claim either.
+
+        This installs a new `Holding`; the caller's one no longer describes the data point.
         """
         holding = self.holdings[datum]
         holding.stop_waiting()
-        self.holdings[datum] = Holding(cleaning=True, superseded=True, outdated=holding.outdated)
+        self.holdings[datum] = _superseded(holding.outdated)
         self._record(datum, Phase.UNSURE)
 
     def forget(self, datum: str) -> None:
-        """Drop the claim on a data point, and delete its journal record."""
+        """Withdraw a claim from publication, the ownership and the journal; the holding stays."""
         self._changed[datum] = None
         self._ownership.lost(self.system.name, datum, self._members(datum))
         # The next pass commits the deletion, before it tells the peers.
@@ -389,6 +423,7 @@ class ResourceTable:
             return
         _, config = self.present(datum)
         if self.system.units:
+            # The program that starts the units also reports their state, for the event "check".
             call = self._call("check", datum, self.hooks["alive"].program, (datum,), config)
             yield call._replace(timeout=max(call.timeout, SYSTEMD_TIMEOUT)), ServiceRepair.START
         if VERIFY_SERVICE in self.hooks:
@@ -405,11 +440,7 @@ class ResourceTable:
         record = holding.outdated
         if record is None:
             return self._call("down", datum, hook, members, config)
-        # If both `alive` and `down` seem to fail with the recorded config, alternate with the
-        # current one.
-        keeps_failing = holding.vague and holding.failures >= CREDIBLE
-        tries_current = keeps_failing and holding.failures % 2 == 1
-        uses_current = tries_current and record.down == hook.recorded
+        uses_current = _tries_current_config(holding) and record.down == hook.recorded
         if record.down and not uses_current:  # it is empty if the program was missing
             hook = Hook.of_record(record.down)
             config = record.config
@@ -435,16 +466,43 @@ class ResourceTable:
         self._changed[datum] = holding.published
         down = self._down
         members, config = self.present(datum)
-        if holding.outdated is not None:
+        if holding.outdated is not None:  # record what the next `down` would use
             call = self.down(datum, holding)
             down = call.hook.recorded
             members = call.members
             config = call.config
-        if holding.fresh or holding.vague:
-            phase = Phase.TAKING  # never seen live, regardless of the current phase
-        elif phase is Phase.TAKING and holding.started:
-            phase = Phase.UNSURE  # the resource may predate this claim
-        self._journal.hold(Held(self.system.name, datum, phase, down, config, members))
+        journal_phase = _journal_phase(holding, phase)
+        self._journal.hold(Held(self.system.name, datum, journal_phase, down, config, members))
+
+
+def _pending_cleanup() -> Holding:
+    """Return a holding without a claim, for which `down` must run once."""
+    return Holding(cleaning=True)
+
+
+def _superseded(outdated: Held | None) -> Holding:
+    """Return the pending cleanup that remains when a claim has given way to a peer's."""
+    return Holding(cleaning=True, superseded=True, outdated=outdated)
+
+
+def _journal_phase(holding: Holding, phase: Phase) -> Phase:
+    """Return the phase to record for a holding, which tells the next run what may be live."""
+    if holding.fresh or holding.vague:
+        return Phase.TAKING  # never seen live, regardless of the current phase
+    if phase is Phase.TAKING and holding.started:
+        return Phase.UNSURE  # the resource may predate this claim
+    return phase
+
+
+def _tries_current_config(holding: Holding) -> bool:
+    """Return whether the next `down` of an outdated holding tries the active config.
+
+    If `alive` never succeeded with the recorded config (`vague`), and `down` keeps failing too,
+    that config may be at fault. The two then alternate: the active one is tried after 3, 5, 7 ...
+    failures.
+    """
+    keeps_failing = holding.vague and holding.failures >= CREDIBLE
+    return keeps_failing and holding.failures % 2 == 1
 
 
 def _commands(hooks: Mapping[str, Hook]) -> dict[str, tuple[str, ...]]:

@@ -383,13 +383,13 @@ class GracefulRestart:
         self._feed(Input.REQUESTED)
         try:
             while self.stage.preparing:
-                inputs = self._input_count
+                inputs_before = self._input_count  # `_feed` counts every input
                 result = await steps[self.stage]()
-                if result is None or inputs != self._input_count:
+                if result is None or inputs_before != self._input_count:
                     continue  # no result, or a later input has made it obsolete
                 is_last_step = advance(self.stage, result).replaces
                 if is_last_step and self._is_check_stale and self._is_check_stale():
-                    result = Input.RECONFIGURED
+                    result = Input.RECONFIGURED  # a stale check is handled like a change
                 self._refuse_losses(result)
                 self._feed(result)
         except Exception:
@@ -397,7 +397,8 @@ class GracefulRestart:
             raise
         if not self.stage.replaces:
             raise CannotRestart("It was told to stop.")
-        return None if self.deadline is not None else self._handover_reason
+        keeps_resources = self.deadline is not None
+        return None if keeps_resources else self._handover_reason
 
     def reconfigured(self) -> None:
         """Handle a configuration change, after the reconciler has applied it."""
@@ -478,7 +479,7 @@ class GracefulRestart:
             self._refuse_halted(conditions.to_hand_over())
             loss = conditions.lost_by_releasing(conditions.to_hand_over())
         elif stage is Stage.HANDING_OVER:
-            self._refuse_halted(self._halted)
+            self._refuse_halted(self._halted)  # everything is released, so all of them count
             loss = conditions.lost_by_releasing(self._reconciler.systems)
             if loss is not None:
                 loss = f"{self._handover_reason}, so {loss}"
@@ -504,15 +505,19 @@ class GracefulRestart:
         self._is_check_stale = await check()
         self._began = self._clock.seconds()
         self._give_up_at = self._began + PREPARE_LIMIT
-        self._expected_absence = max(
-            QUICKEST, self._began - began
-        )  # the check loads what a start loads
+        check_duration = self._began - began  # the check loads what a start loads
+        self._expected_absence = max(QUICKEST, check_duration)
         systems = dict(self._reconciler.systems)
         self._halted = [name for name, system in systems.items() if await system.halted()]
         return Input.PROCEED
 
     async def _wait(self) -> Input | None:
-        """Look once whether this node's turn and an idle moment have come; None if not yet."""
+        """Poll for this node's turn and an idle moment; if not yet, pause and return None.
+
+        The time limit is extended while a peer is ahead, or a release is in progress.
+
+        :raises CannotRestart: a release that the restart needs is stuck.
+        """
         now = self._clock.seconds()
         ahead = self._ahead()
         releasing = self._releasing()
@@ -520,21 +525,30 @@ class GracefulRestart:
             self._give_up_at = max(self._give_up_at, now + AFTER_RELEASE)
         if not releasing and (stuck := self._conditions.stuck(self._vacated)):
             raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
-        if not ahead:
-            busy = self._conditions.busy(self._vacated) or self._conditions.unconfirmed()
-            if busy is not None:
-                self._idle_since = now
-            elif now < self._idle_since + HANDOVER_LIMIT:
-                # The next owners may need this node's vote for their leases.
-                busy = self._conditions.untaken(self._vacated)
-            if obstacle := self._conditions.obstacle():
-                return self._cannot_keep(obstacle)
-            if now >= self._give_up_at:
-                waited = f"after {self._give_up_at - self._began:.0f} s"
-                return self._cannot_keep(f"{busy or 'the node did not become idle'} {waited}")
-            if busy is None:
-                return Input.PROCEED
+        if not ahead and (verdict := self._verdict_in_turn(now)) is not None:
+            return verdict
         await self._pause(POLL)
+        return None
+
+    def _verdict_in_turn(self, now: float) -> Input | None:
+        """Return how the wait ends, or None. An obstacle or the time limit overrides idleness."""
+        busy = self._why_busy(now)
+        if obstacle := self._conditions.obstacle():
+            return self._cannot_keep(obstacle)
+        if now >= self._give_up_at:
+            waited = f"after {self._give_up_at - self._began:.0f} s"
+            return self._cannot_keep(f"{busy or 'the node did not become idle'} {waited}")
+        return Input.PROCEED if busy is None else None
+
+    def _why_busy(self, now: float) -> str | None:
+        """Return why this node is not idle, or None; note when it last had work of its own."""
+        busy = self._conditions.busy(self._vacated) or self._conditions.unconfirmed()
+        if busy is not None:
+            self._idle_since = now
+            return busy
+        if now < self._idle_since + HANDOVER_LIMIT:
+            # The next owners may need this node's vote for their leases.
+            return self._conditions.untaken(self._vacated)
         return None
 
     async def _confirm(self) -> Input | None:

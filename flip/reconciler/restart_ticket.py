@@ -65,7 +65,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
 
     @property
     def descriptors(self) -> list[int]:
-        """The file descriptors that the next run inherits."""
+        """The file descriptors of the muted VIPs, which the next run inherits."""
         return [muted.descriptor for muted in (self.muted, self.muted_hooked) if muted is not None]
 
     def valid(self, now: float) -> bool:

@@ -3,10 +3,15 @@
 A role check shows that a service considers itself primary, not that it has the latest data. Of
 several nodes that pass, the one that acquired last has received the clients' writes. Each change
 of owner therefore begins a numbered *term*, and every other node defers to the owner of the latest
-one. A node that has deferred for `OVERLAP` seconds has diverged from it, and is *barred*.
+one. A node that has deferred for `OVERLAP` seconds has diverged from it. It is then *barred*, if it
+is ready, and has either served or sees that primary pass too.
 
-A *silent* check says nothing about the role, so it changes no state. The owner keeps what it holds
-until a peer is promoted, or until it could no longer learn of that.
+A `Term` is ordered by (number, appointed, owner). It is *appointed* if an operator has named its
+owner, which has not acquired anything yet; that lifts the owner's bar. A node is *stale* if it has
+served, and the latest term is a different node's.
+
+A *silent* check says nothing about the role, so it neither demotes nor bars. The owner keeps what
+it holds until a peer is promoted, or until it could no longer learn of that.
 
 `flip.reconciler.roles` builds the `RoleView`, and applies the result.
 """
@@ -80,7 +85,16 @@ class RoleView(NamedTuple):
 
 
 def step(state: RoleState, view: RoleView) -> RoleState:
-    """Return the state that follows from a situation."""
+    """Return the state that follows from a situation.
+
+    The node learns the latest term, and then the first case that applies decides:
+
+    1. Its service has become a standby: it forgets all else.
+    2. It is barred, or its check does not pass: nothing else changes.
+    3. It holds, and has no rival: it is the owner, in a new term unless it already was.
+    4. It has no rival, or the latest term is its own: it defers to nobody.
+    5. It defers to its rival, and may be barred.
+    """
     state = replace(state, interrupted=view.holds and (state.interrupted or not view.ready))
     term = _latest_term(state, view)
     if _is_demoted(state, view):
@@ -91,7 +105,7 @@ def step(state: RoleState, view: RoleView) -> RoleState:
         return state
     primary = rival(state, view)
     if primary is None and view.holds:
-        if term.owner != view.me or appointed:
+        if term.owner != view.me or appointed:  # acquiring completes an appointment
             term = next_term(term, view.me)
         return replace(state, term=term, served=True, since=None)
     if primary is None or term.owner == view.me:
@@ -113,9 +127,9 @@ def _defer(state: RoleState, view: RoleView, primary: str) -> RoleState:
 def _is_demoted(state: RoleState, view: RoleView) -> bool:
     """Return whether a node's service has become a standby.
 
-    An inconclusive failure counts only while there is a primary from which it could replicate. So
-    does the answer of a node that lacks writes: Sentinel and Patroni make that the standby of a
-    dead primary, and then promote it.
+    A check that fails while a peer serves as primary always shows that. Without such a primary, it
+    must be conclusive, and the node must lack no writes: Sentinel and Patroni make a node that
+    lacks them the standby of a dead primary, and then promote it.
     """
     if view.passes is not False:
         return False
@@ -139,8 +153,10 @@ def _latest_term(state: RoleState, view: RoleView) -> Term:
         return latest
     peer = view.peers.get(latest.owner)
     if peer is None or not peer.present or peer.term != latest:
-        return state.term
-    return latest if peer.holds else next_term(latest, view.me)
+        return state.term  # that owner has not returned with the greater term
+    if peer.holds:
+        return latest
+    return next_term(latest, view.me)  # outbid it
 
 
 def next_term(term: Term, owner: str, *, appointed: bool = False) -> Term:
@@ -152,15 +168,19 @@ def next_term(term: Term, owner: str, *, appointed: bool = False) -> Term:
 def rival(state: RoleState, view: RoleView) -> str | None:
     """Return the peer to which a node defers if its own check passes, or None.
 
-    A node that was promoted replaces an owner that is absent or has stepped down. A former owner
-    that has not been demoted lacks that owner's writes, and never replaces it, even if it has been
-    removed from the configuration.
+    The first of these that applies is the rival:
+
+    1. The owner of the latest term, while it counts as the primary.
+    2. Unless this node holds or is appointed: a peer that holds and has not stepped down, or, for
+       a stale node, any present primary.
+    3. For a stale node, the owner of the latest term, even if that has been removed from the
+       configuration: this node lacks its writes.
     """
     term = state.term
     peers = {id: peer for id, peer in view.peers.items() if peer.listed}
     if _owner_remains(state, peers.get(term.owner)):
         return term.owner
-    stale = state.served and term.owner != view.me
+    stale = is_stale(state, view.me)
     replaced_by = term.owner if stale else None
     if view.holds or (term.appointed and term.owner == view.me):
         return replaced_by
@@ -172,8 +192,16 @@ def rival(state: RoleState, view: RoleView) -> str | None:
     return replaced_by
 
 
+def is_stale(state: RoleState, me: str) -> bool:
+    """Return whether a node has served, and a different one has been the owner since."""
+    return state.served and state.term.owner != me
+
+
 def _owner_remains(state: RoleState, owner: RolePeer | None) -> bool:
-    """Return whether the peer that owns the latest term still counts as the primary."""
+    """Return whether the peer that owns the latest term still counts as the primary.
+
+    A promoted standby replaces an absent owner. A former owner does not, because it lacks writes.
+    """
     if owner is None or not (owner.present or state.served):
         return False
     stepped_down = owner.role in STEPPED_DOWN and owner.term >= state.term  # not an older report
@@ -214,7 +242,7 @@ def role_of(state: RoleState, view: RoleView) -> ServiceRole:
         return ServiceRole.UNKNOWN
     if not view.passes:
         return ServiceRole.STANDBY
-    if state.served and state.term.owner != view.me:
+    if is_stale(state, view.me):
         return ServiceRole.STALE
     return ServiceRole.PRIMARY
 

@@ -98,6 +98,7 @@ class Roles:
         before = self.states
         self._config = config
         self.states, self._resources = self._inherited(config.systems)
+        # A result stays valid only for a system with the same name, and the same role check.
         self._results = {
             name: self._results.get(name)
             for name in self.states.keys() & config.me.systems
@@ -124,14 +125,21 @@ class Roles:
         return states, after
 
     def foresee(self, config: Config, name: str) -> str | None:
-        """Return why this node would be excluded after `switch`, whatever the running peers do."""
+        """Return why this node would be excluded after `switch`, whatever the running peers do.
+
+        :param name: a system that has a role check in `config`.
+        """
         states, _ = self._inherited(config.systems)
         state = states[name]
-        stale = state.served and state.term.owner != config.id
-        return ExclusionCause.BARRED.message if state.barred or stale else None
+        excluded = state.barred or role_states.is_stale(state, config.id)
+        return ExclusionCause.BARRED.message if excluded else None
 
     def barred_twins(self, config: Config, name: str) -> list[str]:
-        """Return the systems with the same role check that exclude this node, unlike this one."""
+        """Return the systems that have the same role check as `name`, and would exclude this node.
+
+        There are none if `name` would exclude it too. Otherwise this node could serve `name` from a
+        service that those systems consider outdated.
+        """
         if self.foresee(config, name):
             return []
         probe = _role_probe(config.systems[name])
@@ -195,7 +203,7 @@ class Roles:
         barred = [id for id in passing if roles[id] is ServiceRole.BARRED]
         if len(passing) > 1:
             return _several_primaries(name, passing, barred, state.term.owner)
-        if barred or ServiceRole.STALE in roles.values():
+        if barred or ServiceRole.STALE in roles.values():  # both roles pass, so exactly one does
             text = (
                 f"{name}: the role check passes on {passing[0]}, but it may lack what was"
                 f" written to {state.term.owner or 'a different primary'}"
@@ -259,6 +267,7 @@ class Roles:
         )
 
     def _advance_all(self, *, voted_down: bool = False) -> dict[str, RoleReport]:
+        """Advance every system; each sets its overlap timer anew."""
         self._timers.clear()
         views = {name: self._view(name, voted_down=voted_down) for name in self.states}
         return {name: self._advance(name, view) for name, view in views.items()}
@@ -284,16 +293,19 @@ class Roles:
                 self._eligibility.remove(ExclusionCause.BARRED, name)
             else:
                 self._eligibility.add(ExclusionCause.BARRED, (name,), message=reason)
-        # A peer that returns looks eligible until it has learned of this term.
+        # A peer that returns looks eligible until it has learned of this term. The owner therefore
+        # reserves the system: in its placement, all peers count as excluded.
         owns = state.term.owner == view.me and view.passes is not False and reason is None
         self._cluster_view.reserve(name, owns)
         return RoleReport(role_states.role_of(state, view), state.term)
 
     def _overlapped(self, name: str) -> None:
+        """Update when an overlap may have lasted long enough; `name` only keys the timer."""
         self._membership.check_stall()
         self.update()
 
     def _publish(self, reports: Mapping[str, RoleReport]) -> None:
+        """Store the states if they have changed, and gossip the reports."""
         if (memory := self.memory()) != self._stored:
             self._stored = memory
             self._journal.remember_roles(msgspec.to_builtins(memory) or None)

@@ -2,6 +2,12 @@
 
 A guard releases resources when their lease expires, even if the daemon cannot. The kernel does that
 for VIPs, and the guard process for hooks and units, so such a system needs both.
+
+A call has two steps. `alive` runs the first and then the second; `down` runs them in reverse.
+
+1. `process` runs the service's hook (`HookCall.of_service`). In a fenced system without a service,
+   it gets the provider's own hook instead, so that the VIPs wait for the watchdog device.
+2. `kernel` adds or removes the VIPs.
 """
 
 from __future__ import annotations
@@ -20,7 +26,8 @@ from flip.programs.services import run_with_service
 class ServiceGuard:
     """A `Guard` that gives each deadline to two others, which are started and stopped elsewhere.
 
-    :param process: the guard process, which runs the service's hooks.
+    :param process: the guard process, which runs the service's hooks. Observers and `condition`
+        refer to it alone.
     :param kernel: expires the VIPs.
     """
 
@@ -29,7 +36,7 @@ class ServiceGuard:
     fencing = None  # `process` has it
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        if call.hook.service is None:  # a fenced system, whose VIPs wait for the watchdog device
+        if call.hook.service is None:  # a fenced system: give step 1 the provider's own hook
             call = call._replace(hook=call.hook._replace(service=call.hook))
         return run_with_service(call, self.process.run, self.kernel.run)
 

@@ -93,15 +93,27 @@ def awaited_releases(
                 continue
             failed = holding.phase is Phase.RELEASING and holding.failures > 0
             # A hook without a claim blocks no peer, so even an exclusive one is given up.
-            may_give_up = window < math.inf or holding.phase is None
-            if may_give_up:
-                if holding.running and now > max(began, holding.began) + _limit(system, holding):
-                    continue  # its hook is stuck
-                if failed and _retry_end(holding, now) > holding.failing_since + window:
-                    continue  # no retry would end in time
+            may_give_up = window != math.inf or holding.phase is None
+            if may_give_up and _is_stuck(system, holding, began, now):
+                continue
+            if may_give_up and failed and not _retry_fits(holding, window, now):
+                continue
             event = "alive" if holding.running == "alive" else "down"
             yield Release(name, datum, event, holding.error if failed else None)
     yield from _orphans(reconciler, policy, began, now)
+
+
+def _is_stuck(system: System, holding: Holding, release_began: float, now: float) -> bool:
+    """Return whether a hook is running, and has exceeded its limit during the shutdown."""
+    if not holding.running:
+        return False
+    hook_began = holding.began
+    return now > max(release_began, hook_began) + _limit(system, holding)
+
+
+def _retry_fits(holding: Holding, window: float, now: float) -> bool:
+    """Return whether a retry would end within `window` seconds of the first failed run's start."""
+    return _retry_end(holding, now) <= holding.failing_since + window
 
 
 def _limit(system: System, holding: Holding) -> float:
@@ -110,6 +122,7 @@ def _limit(system: System, holding: Holding) -> float:
     timeout = max(system.time_limit, holding.timeout, LONGEST if system.exclusive else 0.0)
     runs = 2 if holding.running == "alive" else 1  # the rollback of a group has its own timeout
     members = max((len(point.members) for point in system.special.values()), default=1)
+    # Each member's process may get `GRACE` seconds between SIGTERM and SIGKILL.
     return runs * (timeout + members * GRACE) + STUCK
 
 
@@ -123,7 +136,12 @@ def _retry_end(holding: Holding, now: float) -> float:
 def _orphans(
     reconciler: Reconciler, policy: RetryPolicy, began: float, now: float
 ) -> Iterator[Release]:
-    """Yield the awaited data points of earlier configurations, which are released one by one."""
+    """Yield the awaited data points of earlier configurations, which are released one by one.
+
+    They have no timing of their own. One that has failed is awaited as long as the running attempt
+    began within the retry window. None is awaited once that attempt is stuck, unless the window is
+    unlimited.
+    """
     orphans = reconciler.orphaned
     started = orphans.hook_began
     stuck_after = 2 * orphaned.TIMEOUT + STUCK  # as in `hook_queue.stuck_after`
@@ -194,13 +212,13 @@ class Shutdown:
             for system in reconciler.systems.values():
                 holdings = system.holdings.items()
                 system.mark([datum for datum, holding in holdings if holding.reset_backoff()])
-        published = reconciler.release_all()
+        emptied = reconciler.release_all()
 
         def is_finished() -> bool:
             if any(self._releases()):
                 return False
-            # Claims that remain now have used up their time, so `published` may never fire.
-            return published.called or bool(reconciler.claims())
+            # Claims that remain now have used up their time, so `emptied` may never fire.
+            return emptied.called or bool(reconciler.claims())
 
         await self._until(is_finished)
 

@@ -2,6 +2,26 @@
 
 `SystemReconciler` creates a `Situations` for each batch of decisions. Data points whose inputs are
 all equal share one decision, which keeps a system with thousands of them cheap.
+
+Steps are cached only in a *uniform* system: one without groups, and that no obstacle concerns. (An
+obstacle is a reason not to acquire a data point even if it is unclaimed.) Each input of a decision
+is then either the same for the whole system, or follows from the key that `step` builds:
+
+=========================  =====================================================================
+input                      part of the key
+=========================  =====================================================================
+the holding                its phase and five flags
+the placement              wanted, provisional, and the next owner
+the peers' claims          `RivalClaims`, their summary
+is the next owner ready?   that owner and its claim; for a replica, whether it may be given up
+the rules of R7            `may_acquire` and `hidden_rival`
+lease and conflict check   `permitted` and `checked`
+`yielded` (R12)            none: a system with yielded data points has an obstacle
+=========================  =====================================================================
+
+The key does not say which peers have the claims, although `delays_handover` ranks two holders by
+that. Nor does it have the hidden rival of a data point that a caretaker may acquire. In these
+cases, a data point can get the step of one that differs from it only in that respect.
 """
 
 from __future__ import annotations
@@ -33,7 +53,7 @@ class Situations:
         even if no other can: it could not drop the claim again.
     :param excluded: whether this node must not serve, even without quorum or a next owner.
     :param ready: whether it has quorum and is ready, even if its own health is still unknown.
-    :param _steps: the cached decisions, by all of their inputs.
+    :param _steps: the cached decisions, by the key that the module's docstring describes.
     :param _summaries: the cached `RivalClaims`, by the peers' claims that they summarize.
     :param voter_poll: confirms that the next owner of an exclusive data point can get a lease.
     """
@@ -64,17 +84,18 @@ class Situations:
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
         may_acquire = self.cluster_view.caretaking.may_acquire(name, datum)
+        # In a uniform system, data points with the same claimants and phases have the same rivals.
         claims_key = may_acquire, *claimants, *claimants.values()
         rivals = self._summaries.get(claims_key)
         if rivals is None:
             rivals = self._rivals(datum)
             self._summaries[claims_key] = rivals
         owner = placement.next_owner(datum)
-        # This stands for `heir_ready`: the next owner's claim, or for a replica, its replacement.
-        heir = claimants.get(owner) if owner else self._replaced(datum, holding)
+        # The phase of the next owner's claim, or None; without a next owner, a boolean.
+        heir_key = claimants.get(owner) if owner else self._leaves_no_gap(datum, holding)
         precedence = self.cluster_view.precedence
         hidden_rival = None if may_acquire else precedence.hidden_rival(name, datum, holding.phase)
-        key = (  # every per-data-point input of `_situation`
+        key = (
             holding.phase,
             holding.started,
             holding.begun,
@@ -84,7 +105,7 @@ class Situations:
             datum in placement.wanted,
             datum in placement.provisional,
             owner,
-            heir,
+            heir_key,
             rivals,
             may_acquire,
             hidden_rival,
@@ -101,7 +122,8 @@ class Situations:
     def ends_start(self, datum: str, holding: Holding) -> bool:
         """Return whether to abandon a running start: only if its result would be released too.
 
-        The placement can briefly name a node that is still joining, and will wait for a failback.
+        The placement can briefly name a peer that is still joining. If that peer then waits for a
+        failback, the data point stays here, and its start would have been abandoned in vain.
         """
         once_held = replace(holding, phase=Phase.HELD)
         return all(self.step(datum, state) is Step.RELEASE for state in (holding, once_held))
@@ -123,8 +145,8 @@ class Situations:
         # out, so it trusts its own record that the VIP is its own.
         can_wait = not (self.ending and holding.recorded)
         for id in view.cohosts.sharing(table.down(datum, holding)):
-            unknown = id in claims and claims[id] is None
-            may_serve_soon = unknown or self.placement.owners.get(datum) == id
+            has_unknown_claims = id in claims and claims[id] is None
+            may_serve_soon = has_unknown_claims or self.placement.owners.get(datum) == id
             if claims.get(id) in SERVING or (can_wait and may_serve_soon):
                 return True
         return False
@@ -132,7 +154,9 @@ class Situations:
     def _awaits_readiness(self, datum: str, holding: Holding) -> bool:
         """Recognize, without summarizing all rivals, an unsure claim that must wait for readiness.
 
-        When a new cluster starts, every node has such a claim on every data point.
+        When a new cluster starts, every node has such a claim on every data point. This is only a
+        shortcut: `decide` also rests on a permitted unsure claim while the node is neither acting
+        nor ending, and no peer serves the data point.
         """
         if self.acting or self.ending or self.excluded:
             return False
@@ -154,6 +178,8 @@ class Situations:
     ) -> Situation:
         """Collect the inputs of `decide`; `step` must have each in its cache key.
 
+        `acting`, `ending` and `permitted` are refined here for the one data point.
+
         :param permitted: whether this node has the lease, or needs none.
         :param checked: whether the check for concurrent claims is complete, or unnecessary.
         """
@@ -162,18 +188,26 @@ class Situations:
         name = self.system.name
         # Without leases, two nodes may claim at once; that is settled before `alive` starts (R2).
         may_conflict = _is_idle(holding) and checks_conflicts(self.system)
+        # If all claimants are only taking it (not `blocked`), the earliest server (`first`) wins.
+        loses_tie = may_conflict and not (rivals.blocked or rivals.first)
+
+        # A stand-in serves an outdated node's data point, unless a peer's claim will last (R7).
         stands_in = datum in placement.provisional and rivals.vacant
         assigned = datum in placement.wanted or stands_in
+        can_serve = self.equipped or holding.phase is Phase.HELD
+
+        # An outdated node cannot always see who else needs its resource. Such a hidden rival is
+        # POSSIBLE if it may serve the resource, and PREVAILING if this node must give way (R7).
         hidden_rival = cluster_view.precedence.hidden_rival(name, datum, holding.phase)
-        loses_tie = may_conflict and not (rivals.blocked or rivals.first)
-        has_given_way = (name, datum) in cluster_view.yielded  # R12
+        # A peer without gossip has proved that it serves this VIP (R12).
+        has_given_way = (name, datum) in cluster_view.yielded
         return Situation(
             phase=holding.phase,
             started=holding.started,
             begun=holding.begun,
             failed=holding.error is not None,
             outdated=holding.outdated is not None,
-            wanted=assigned and (self.equipped or holding.phase is Phase.HELD),
+            wanted=assigned and can_serve,
             acting=self.acting or (rivals.served and self._yields(holding)),
             planning=cluster_view.caretaking.may_acquire(name, datum),
             ending=self.ending or self.excluded or has_given_way,
@@ -189,7 +223,7 @@ class Situations:
     def _is_heir_ready(self, datum: str, holding: Holding, *, assigned: bool) -> bool:
         """Return whether the next owner is ready, so that this node may release a data point."""
         if self.system.type not in ONE_OWNER:
-            return self._replaced(datum, holding)
+            return self._leaves_no_gap(datum, holding)
         next_owner = self.placement.next_owner(datum)
         if next_owner is None or not self.cluster_view.ready(next_owner, self.system.name, datum):
             return False
@@ -206,8 +240,8 @@ class Situations:
             return True
         return self.voter_poll.confirm(self.system)
 
-    def _replaced(self, datum: str, holding: Holding) -> bool:
-        """Return True, except for a surplus replica that must stay until a peer has one."""
+    def _leaves_no_gap(self, datum: str, holding: Holding) -> bool:
+        """Return False only for a surplus replica that must stay until a peer has one."""
         surplus = holding.phase is Phase.HELD and datum not in self.placement.wanted
         if self.system.type in ONE_OWNER or not surplus:
             return True

@@ -4,7 +4,10 @@ A resource has at most one waiting job, which a change replaces, so no history i
 reconciler never waits for these programs.
 
 A *release duty* is the stored obligation to run `on_release` for a resource. It records the
-program, so that it outlasts a crash and the removal of the system.
+program, so that it outlasts a crash and the removal of the system. A duty is stored before each
+`on_acquire`. A new or replaced `on_release` gets one for every configured member, even if this node
+has never held it, so that the program learns the state of all. A successful `on_release` of a
+resource that is not held discharges its duty.
 
 A `Resource` is a system and a *member* of one of its data points, such as one VIP of a group. A
 *setting* is the name of a hook: `ACQUIRE` or `RELEASE`.
@@ -55,7 +58,8 @@ class StateHooksMemory(Memory, frozen=True):
 class StateHooks:
     """Keeps the state hooks of all systems in step with `ownership`, one process per system.
 
-    This is the `ProgramKind` of its queue.
+    This is the `ProgramKind` of its queue, which calls `shared_lanes`, `begin`, `ended`, `describe`
+    and `explain`.
     """
 
     def __init__(
@@ -110,6 +114,8 @@ class StateHooks:
         self, config: Config, hooks: Hooks, *, complete: bool = False, adopted: bool = False
     ) -> None:
         """Schedule a call for every resource, because the previous run may have missed one.
+
+        After a graceful restart that has left its pending calls, or had none, only those are due.
 
         :param complete: the previous run ended in a graceful restart, and missed none.
         :param adopted: it ended in a graceful restart, and this run holds the same resources.
@@ -225,7 +231,7 @@ class StateHooks:
     def ended(self, jobs: Sequence[_Job]) -> None:
         """Record the releases that succeeded, and repeat what a release may have undone."""
         called = [job for job in jobs if job.succeeded or job.error]  # the others had no program
-        if called and not called[0].error:
+        if called and not called[0].error:  # they have shared one call, and so its result
             _log.info(
                 "{system}: {setting} succeeded for {members}",
                 system=called[0].subject,
@@ -314,14 +320,18 @@ class StateHooks:
             return
         resources = [(system, member) for member in members]
         self._mark(resources)
-        running_for_lost = (
-            self._queue.runs(resource) for resource in resources if resource not in self._held
-        )
-        if any(job is not None and job.state == ACQUIRE for job in running_for_lost):
+        if any(map(self._has_obsolete_acquire, resources)):
             # If it finished after the next owner's call, it would draw the traffic back here.
             # The process serves several members, so all of them need a new call.
             self._mark(_resource(job) for job in self._queue.running if job.subject == system)
             self._queue.kill(system)
+
+    def _has_obsolete_acquire(self, resource: Resource) -> bool:
+        """Return whether `on_acquire` is running for a resource that is no longer held."""
+        if resource in self._held:
+            return False
+        job = self._queue.runs(resource)
+        return job is not None and job.state == ACQUIRE
 
     def _mark(self, resources: Iterable[Resource], delay: float = 0.0, failures: int = 0) -> None:
         """Queue a call that reports the present state of each resource."""

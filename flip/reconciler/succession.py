@@ -34,7 +34,9 @@ class Succession:
         self._systems = systems
         self._cluster_view = cluster_view
         self._lost: set[ResourceSlot] = set()  # until no peer can be releasing them
-        self._lost_in: dict[Point, list[ResourceSlot]] = {}  # `_lost`, by former data point
+        # An index of `_lost` by former data point, which `_examine_all` rebuilds. It may still have
+        # released slots. Whatever adds to `_lost` must reset `_peers`, to force that rebuild.
+        self._lost_in: dict[Point, list[ResourceSlot]] = {}
         self._blocked: WaitingPoints[ResourceSlot] = WaitingPoints()
         self._touched: set[Point] = set()  # former data points whose claims have changed
         self._peers: object = None  # their state at the last examination; None forces a full one
@@ -43,6 +45,7 @@ class Succession:
         self._examined: int | None = None  # the version of the cluster view at the last `mark`
         cluster_view.add_obstacle(self._obstacle, self._blocked.concerns)
         cluster_view.on_claims_changed(self._claims_changed)
+        # Without `always`, an obstacle applies only to systems with a single owner.
         cluster_view.add_obstacle(self._sole_owner, self._replicating.__contains__, always=True)
 
     def switch(self, config: Config) -> None:
@@ -67,7 +70,7 @@ class Succession:
             self._informed = not self._cluster_view.unknown()
             self._infer()
         elif self._cluster_view.newest.received is not None:
-            self._infer()  # a caretaker has missed the changes
+            self._infer()  # this node is outdated, so `switch` has not seen the changes
         if self._replicating and not self._cluster_view.ranks.differing():
             self._replicating.clear()
         for system, datum in self._examine():
@@ -87,13 +90,21 @@ class Succession:
         self._touched = set()
         peers = view.absent(), view.unknown(), set(view.ranks.differing())  # inputs of `_holders`
         if peers == self._peers:
-            changed = [slot for point in touched for slot in self._lost_in[point]]
-            released = [slot for slot in changed if not any(self._holders(slot))]
-            self._lost.difference_update(released)
-            if not self._lost:
-                self._lost_in = {}
-            return self._blocked.dependents(released)
+            return self._examine_touched(touched)
         self._peers = peers
+        return self._examine_all()
+
+    def _examine_touched(self, touched: Iterable[Point]) -> list[Point]:
+        """Examine only the slots of the former data points whose claims have changed."""
+        changed = [slot for point in touched for slot in self._lost_in[point]]
+        released = [slot for slot in changed if not any(self._holders(slot))]
+        self._lost.difference_update(released)
+        if not self._lost:
+            self._lost_in = {}
+        return self._blocked.dependents(released)
+
+    def _examine_all(self) -> list[Point]:
+        """Examine every lost slot, and rebuild their index."""
         self._lost = {slot for slot in self._lost if any(self._holders(slot))}
         self._lost_in = {}
         for slot in self._lost:
@@ -101,7 +112,10 @@ class Succession:
         return list(self._blocked)
 
     def _infer(self) -> None:
-        """Assume that each claimed data point which is no longer configured has been renamed."""
+        """Assume that each claimed data point which is no longer configured has been renamed.
+
+        Its former settings are unknown, so it may have had any of the configured units.
+        """
         self._peers = None
         systems = self._config.systems
         units = {unit for system in systems.values() for unit in system.units}
@@ -131,7 +145,9 @@ class Succession:
                 yield from zip(self._holders(former), repeat(former))
 
     def _obstacle(self, system: str, datum: str) -> str | None:
-        # A data point that the newest configuration lists is no former name, while that prevails.
+        """Return which peer must first release a resource of a data point, or None."""
+        # A data point may be unknown here only because this node is outdated. If the newest
+        # configuration lists it, it is not a former name, and is not waited for.
         is_listed = self._cluster_view.newest.is_listed
         for id, former in self._awaited(system, datum):
             if not is_listed(former.system, former.datum):

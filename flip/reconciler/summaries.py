@@ -2,6 +2,8 @@
 
 The configuration digest cannot tell, because it covers only the placement. Nodes of all versions
 must compute the same hashes here. A version that hashes differently finds nothing unchanged.
+
+A data point that must not be acquired yet has `BLOCKED` in place of a hash, and is never unchanged.
 """
 
 from __future__ import annotations
@@ -34,11 +36,12 @@ def unchanged_data(config: Config, name: str, newer: SystemSummary) -> frozenset
     if config.id not in newer.servers or name not in config.me.systems:
         return frozenset()
     own_summary = _summarize_system(config, config.systems[name], config.id, ())
-    return frozenset(
-        datum
-        for datum in set(own_summary.data).intersection(newer.data)
-        if own_summary.settings_of(datum) == newer.settings_of(datum) != BLOCKED
-    )
+
+    def is_unchanged(datum: str) -> bool:
+        settings = newer.settings_of(datum)
+        return settings != BLOCKED and settings == own_summary.settings_of(datum)
+
+    return frozenset(filter(is_unchanged, set(own_summary.data).intersection(newer.data)))
 
 
 def _summarize_system(
@@ -53,8 +56,10 @@ def _summarize_system(
     for datum, point in system.special.items():
         group = () if point.members == (datum,) else point.members
         special[datum] = _hash(shared, group, {**parameters, **point.own_config})
+    # `fenced` lists the data points that voters must not grant yet; it is unrelated to `fence`.
     special |= dict.fromkeys(sorted({*system.fenced, *awaited}), BLOCKED)
-    return SystemSummary(system.data, servers, _hash(shared, (), parameters), special, system.lease)
+    ordinary = _hash(shared, (), parameters)  # of every data point that is not in `special`
+    return SystemSummary(system.data, servers, ordinary, special, lease=system.lease)
 
 
 def _shared_settings(system: System) -> dict[str, Any]:
@@ -76,7 +81,10 @@ def _shared_settings(system: System) -> dict[str, Any]:
 
 
 def _role_probe(system: System) -> list[Any] | None:
-    """Return the settings that say which node is the primary (R11)."""
+    """Return the settings that say which node is the primary (R11).
+
+    They are the request and the expected answers, without the timing and without `target`.
+    """
     check = system.role_check
     if check is None:
         return None

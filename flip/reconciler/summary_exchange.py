@@ -128,6 +128,10 @@ class _Transfer:
 class SummaryFetcher:
     """Fetches the summary of the newest configuration, and of peers with unreadable claims.
 
+    One transfer runs at a time, from one of the *sources*: the peers whose summary is needed. Two
+    times schedule it. `_fresh_until` is when the newest summary is needed again. `_not_before`
+    delays the next transfer from a peer, and is forgotten when that peer stops being a source.
+
     :param changed: called when the view has a new summary, or a new reason for having none.
     """
 
@@ -183,12 +187,17 @@ class SummaryFetcher:
         self.update()
 
     def _sources(self) -> list[_Source]:
-        """Return the peers whose summary this node needs."""
+        """Return the peers whose summary this node needs, of those whose version has one.
+
+        It needs that of the newest configuration while it may have missed the end of a fence, and
+        while it is outdated and has no fresh one. It also needs those with unknown data lists.
+        """
         ranks = self._cluster_view.ranks
         ids = ranks.newest() if self._newest.misses_end_of_fence() else []
         if ranks.mismatch_persists:
             is_fresh = self._clock.seconds() < self._fresh_until
-            if not ranks.planning() and not (is_fresh and self._newest.received):
+            is_outdated = not ranks.planning()
+            if is_outdated and not (is_fresh and self._newest.received):
                 ids = ranks.newest()
             # The claims of these peers refer to data lists that this node lacks.
             ids += [id for id in ranks.differing() if self._roster[id].missing]
@@ -213,7 +222,7 @@ class SummaryFetcher:
             incarnation=0, digest=0, nonce=transfer.nonce, offset=len(transfer.content)
         )
         self._protocol.send(transfer.source.id, request)
-        self._timers.start(RETRY, self._request)
+        self._timers.start(RETRY, self._request)  # this replaces the timer of the last request
 
     def _part_received(self, sender: str, part: SummaryPart) -> None:
         transfer = self._transfer
@@ -263,6 +272,7 @@ class SummaryFetcher:
             self._fresh_until = self._clock.seconds() + REFRESH
             self._changed()
         lists = {data_digest(system.data): system.data for system in summary.systems.values()}
+        # Store the lists, and then decode the claims that were unreadable without them.
         self._roster.read_claims(self._roster.take_lists(lists))
 
     def _fail(self, transfer: _Transfer, reason: str, pause: float) -> None:

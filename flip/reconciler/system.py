@@ -8,16 +8,31 @@ then `consider`, then publishes the claims, and only then calls `run_hooks`.
 
 A `Holding` is the local state of one data point; no hook starts while its `retry` timer is set. A
 *cleanup* runs `down` without a claim, in case a previous run has left the resource behind (R4).
+
+A data point passes through `_due`, the marked ones; `_consider`, which changes its claim and queues
+its hook; `_hook_queue`; `_event`, which decides again when the hook's turn comes; `_dispatcher`,
+which runs the hook; and `_ended`, which records the result.
+
+`update` derives the flags that apply to all data points:
+
+===============  ==========================================  ================================
+flag             true if this node                           effect
+===============  ==========================================  ================================
+`has_quorum`     has quorum                                  it may announce again
+`_ready`         has quorum, and has finished its sync       leftovers yield to an owner (R4)
+`acting`         is ready, and knows its own health          it may acquire and release (R1)
+`ending`         is leaving, or releases because isolated    it releases everything
+`_excluded`      must not serve, even without a next owner   the same
+`_gives_up_all`  must release due to the placement or R7     the same, but only while acting
+===============  ==========================================  ================================
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import groupby
-from typing import Any
 
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.topology import TOPOLOGIES
@@ -34,6 +49,7 @@ from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.cohosts import ADDRESS_HOOK
 from flip.reconciler.decision import Step
+from flip.reconciler.hook_dispatch import HookDispatcher
 from flip.reconciler.hook_queue import (
     Handover,
     HookPriority,
@@ -55,6 +71,7 @@ from flip.wire.eligibility import EligibilityState
 
 MANY = 50  # outstanding hook processes above which claim updates are batched
 RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw
+# Each publishes a claim. TAKE also runs `alive`, and ASK requests a lease or consults the rivals.
 CLAIMING = (Step.TAKE, Step.ASK, Step.CLAIM)
 
 _log = Logger()
@@ -69,7 +86,7 @@ class SystemReconciler:
     :ivar acting: whether this node may acquire and release resources (R1).
     :ivar ending: whether this node is releasing everything, because it is isolated or leaving.
     :ivar has_quorum: whether this node has quorum.
-    :ivar dropped: the data points whose claims were dropped since claims were last published.
+    :ivar dropped: the data points whose claims were dropped; `Reconciler` clears it in each pass.
     :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
     """
 
@@ -94,9 +111,9 @@ class SystemReconciler:
         self.acting = False
         self.ending = False
         self.has_quorum = False
-        self._gives_up_all = False  # like `ending`, but due to the placement or R7
-        self._excluded = False  # this node must not serve, even without a next owner
-        self._ready = False  # like `acting`, but regardless of its health and the placement
+        self._gives_up_all = False
+        self._excluded = False
+        self._ready = False
         self.dropped: list[str] = []
         self.overlapped: set[str] = set()
         self._resource_table = resource_table
@@ -122,6 +139,17 @@ class SystemReconciler:
         )
         self._verifier = Verification(
             resource_table, clock, scheduler, self._due, verify_runner, quarantine, journal
+        )
+        self._dispatcher = HookDispatcher(
+            resource_table,
+            journal,
+            self._hook_queue,
+            self._backlog,
+            self._attempts,
+            self._verifier,
+            needed_event=self._event,
+            mark=self.mark,
+            ended=self._ended,
         )
         self.starts = self._verifier.starts
 
@@ -219,7 +247,8 @@ class SystemReconciler:
         if self.system.exclusive:
             # No lease survives a restart, so every data point is claimed as unsure and released
             # first, unless a graceful restart has left no record.
-            complete = complete and adopt and not recorded
+            released_before_restart = adopt and not recorded
+            complete = complete and released_before_restart
         self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
 
@@ -233,15 +262,15 @@ class SystemReconciler:
         before = self._gates
         # This node's health must be known, and reflected in the placement.
         health_known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
-        keeps_primary = self._cluster_view.keeps_unconfirmed(self.system.name)  # R11
+        # An owner whose role check gets no answer goes on acting (R11).
+        keeps_primary = self._cluster_view.keeps_unconfirmed(self.system.name)
         self._ready = readiness.open
         self.acting = self._ready and (health_known or keeps_primary)
         self.has_quorum = readiness.has_quorum
         self._excluded = state is EligibilityState.EXCLUDED
-        gives_way = self._cluster_view.precedence.yields_system(self.system.name)
-        self._gives_up_all = (
-            self.placement.candidates.releases or gives_way
-        ) and not self._excluded
+        yields_to_caretaker = self._cluster_view.precedence.yields_system(self.system.name)
+        all_owners_release = self.placement.candidates.releases  # although there is no next owner
+        self._gives_up_all = (all_owners_release or yields_to_caretaker) and not self._excluded
         self._update_ending(readiness)
         if self._gates != before:
             self.mark_all()
@@ -417,7 +446,10 @@ class SystemReconciler:
 
     @property
     def _paced(self) -> bool:
-        """True if decisions wait while the provider is busy, because they would only delay it."""
+        """True if decisions wait while the provider is busy, because they would only delay it.
+
+        `run_hooks` then asks for the next pass or, if the queue is full, the end of a batch does.
+        """
         return self._attempts.provided and not self.system.exclusive
 
     def _consider_new(self, data: Iterable[str], situations: Situations) -> None:
@@ -461,16 +493,20 @@ class SystemReconciler:
 
     def _interrupt(self, datum: str, holding: Holding, situations: Situations) -> None:
         """Cancel a running verification if the data point needs a different action."""
+        # A verification under a taking claim runs in place of `alive`, so TAKE is what it does.
         undisturbed_step = Step.TAKE if holding.phase is Phase.TAKING else Step.REST
         if situations.step(datum, holding) is not undisturbed_step:
             self._verifier.end(datum)  # this marks the data point again
 
     def _consider(self, datum: str, holding: Holding, situations: Situations) -> None:
         """Take the next step for a data point that has no hook running."""
+        # While its former name is being released, even a cleanup must not stop its units: only the
+        # `down` of that name knows what must stop first. A recorded claim of its own goes ahead.
         if datum in self.overlapped and self.system.units and not holding.recorded:
-            return  # only the `down` of its former name knows what must stop first
+            return
         step = situations.step(datum, holding)
-        runnable = situations.equipped or holding.outdated is not None  # with its own `down`
+        # An outdated holding has the `down` of its record, so it needs no configured program.
+        runnable = situations.equipped or holding.outdated is not None
         table = self._resource_table
         if step is Step.RELEASE and situations.left_to_cohost(datum, holding, table):
             step = Step.WITHDRAW  # `down` could remove the VIP of a peer on this host
@@ -556,7 +592,10 @@ class SystemReconciler:
 
     def run_hooks(self) -> None:
         """Start the queued hooks that may run now; their claims must already be published."""
-        self._start_queued()
+        situations = self._situations()
+        # The provider releases faster than a next owner acquires, so the `Handover` limits it.
+        downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
+        self._dispatcher.start_queued(situations, release_limit=downs)
         if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks
             self._due.ask()
         self._backlog.advance()
@@ -565,35 +604,12 @@ class SystemReconciler:
             self._attempts.hook_log.idle(more=more)
         self._verifier.run_hooks()
 
-    def _start_queued(self) -> None:
-        """Start `alive` and `down` hooks; those of the provider as one batch, where possible."""
-        together: list[Job] = []
-        unrecorded: list[str] = []
-        situations = self._situations()
-        holdings = self.holdings
-        provided = self._attempts.provided
-        # The provider releases faster than a next owner acquires, so the `Handover` limits it.
-        downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
-        for datum in self._hook_queue.ready(together, downs):
-            holding = holdings.get(datum)
-            if holding is None or holding.running is not None or holding.retry is not None:
-                continue
-            event = self._event(datum, holding, situations)
-            if event is None:
-                self.mark((datum,))
-            elif event == "alive" and self._journal.is_recording(self.system.name, datum):
-                unrecorded.append(datum)  # `alive` waits until its claim is written
-            elif provided and holding.outdated is None and holding.error is None:
-                together.append((event, datum, holding))
-            else:
-                self._begin(self._run(event, datum, holding), count=1)
-        if unrecorded:
-            self._journal.progressed().addCallback(lambda _: self.mark(unrecorded))
-        if together:
-            self._begin(self._run_together(together), count=len(together))
-
     def _event(self, datum: str, holding: Holding, situations: Situations) -> str | None:
-        """Return the hook event that is needed now, which may differ from the one queued."""
+        """Return the hook event that is needed now, which may differ from the one queued.
+
+        This changes no claim. If the step no longer fits the claim's phase, the result is None, and
+        the data point goes back to `_consider`.
+        """
         step = situations.step(datum, holding)
         acquires = step is Step.TAKE and holding.phase is Phase.TAKING
         if acquires or (step is Step.REST and self._announcing(datum, holding)):
@@ -602,35 +618,6 @@ class SystemReconciler:
         if releases or situations.cleanable(datum, holding, self._resource_table):
             return "down"
         return None
-
-    async def _run(self, event: str, datum: str, holding: Holding) -> None:
-        if event != "alive":
-            outcome = await self._attempts.down(datum, holding)
-        elif self._verifier.may_be_kept(holding):
-            outcome = await self._verifier.keep(datum, holding)
-        else:
-            outcome = await self._attempts.alive(datum, holding)
-        self._ended([outcome], [(event, datum, holding)])
-
-    async def _run_together(self, jobs: Sequence[Job]) -> None:
-        """Run a batch of the provider's hooks; recording mere acquisitions may wait."""
-        self._backlog.running += 1
-        try:
-            batch = await self._attempts.provide(jobs)
-        finally:
-            self._backlog.running -= 1
-        if batch.can_wait and not self.system.exclusive:  # a lapsed lease needs a prompt release
-            self._backlog.add(lambda: self._ended(batch.record(), jobs), len(jobs))
-        else:
-            self._ended(batch.record(), jobs)
-
-    def _begin(self, hooks: Coroutine[Any, Any, None], count: int) -> None:
-        """Start a coroutine that runs `count` hooks, and occupy their slots until it ends."""
-        ended = Deferred.fromCoroutine(hooks)
-        ended.addErrback(
-            lambda failure: _log.failure("unexpected error handling a hook result", failure)
-        )
-        self._hook_queue.begun(ended, count)
 
     def _ended(self, outcomes: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
         """Record hook results, and mark the data points that need a new decision."""
@@ -687,5 +674,8 @@ class SystemReconciler:
 
 
 def starts_service(system: System) -> bool:
-    """Return whether announcing a held data point again may start a service that was stopped."""
+    """Return whether announcing a held data point again may start a service that was stopped.
+
+    It does not with the provider, with units, or with the bundled address hooks.
+    """
     return not (system.provider or system.units or system.down == ADDRESS_HOOK)

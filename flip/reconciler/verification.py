@@ -4,7 +4,7 @@ A resource can disappear without flip's involvement: an interface goes down, an 
 or a job dies. The `verify` hook detects this, and `alive` then runs again.
 
 Between the periodic rounds, early rounds verify what has just started (`flip.reconciler.starts`).
-They yield to a periodic round, and their failures do not count, so they change no repair's timing.
+They yield to a periodic round, and their failures do not count. A success counts like any other.
 """
 
 from __future__ import annotations
@@ -304,12 +304,12 @@ class Verification:
             running = attempt(self._runner, call)
             self._running[datum] = running
             result = await running
-            cancelled = self._running.pop(datum, None) is None
+            cancelled = self._running.pop(datum, None) is None  # cancelling removes the entry
             reconfigured = table.system is not system
             cut_short = cancelled or (reconfigured and self._differ(datum, system, calls))
             failure = result if isinstance(result, HookFailed) else None
             if remaining and _is_between_runs(call, failure):
-                failure = None  # `verify` decides
+                failure = None  # the units are being recycled, so let the next call decide
         holding.end_check()
         self._due.mark((datum,))
         if failure is None:
