@@ -35,33 +35,49 @@ _ALL_DATA: tuple[str, ...] = ()  # as the `data` of an `Impediment`: every data 
 
 
 def forecast_of(change: Proposal, id: str) -> Forecast:
-    """Return a present node's forecast, with an outlook for each of its systems."""
+    """Return a present node's forecast, with an outlook for at least each of its systems."""
     answer = change.answers.get(id)
+    if answer is not None and answer.forecast is not None:
+        return _completed(answer.forecast, change.final)
     record = change.records.get(id)
-    if answer is not None and (sent := answer.forecast) is not None:
-        # Each side derives the systems from the same revision, unless their versions disagree.
-        not_working = Impediment(SILENT, _ALL_DATA, fails=False)
-        unknown = Outlook(EligibilityState.FAILING, reason=SILENT, obstacles=(not_working,))
-        outlooks = dict.fromkeys(change.final.systems, unknown) | sent.outlooks
-        return structs.replace(sent, outlooks=outlooks)
     before = _systems(change.before, id)
     after = _systems(change.settled, id)
     released = _released(before, after, has_answered=answer is not None)
-    outlooks = {}
     undrained = _undrained(record, before, after)
+    # A node that is too old to answer, or whose gossip vouches for the change, stays as it is.
+    is_silent = answer is None and can_answer(record) and id not in change.vouching
+    outlooks = {}
     for name, system in after.items():
         outlook = _gossiped(record, name)
-        unchanged = name in before and _without_placement(before[name]) == _without_placement(
-            system
-        )
-        if answer is None and can_answer(record) and id not in change.vouching:
+        unchanged = _differs_only_in_placement(before.get(name), system)
+        if is_silent:
             outlook = _unable(outlook, SILENT, unchanged=unchanged)
         elif objects(change, id):
             outlook = _unable(outlook, OBJECTING, unchanged=unchanged)
-        elif answer is not None:
+        elif answer is not None:  # an older version
             outlook = _with_reports(outlook, system, answer.unservable)
         outlooks[name] = structs.replace(outlook, undrained=undrained.get(name, ()))
     return Forecast(outlooks, released)
+
+
+def _completed(sent: Forecast, final: Config) -> Forecast:
+    """Add a failing outlook for each system about which a node's forecast is silent.
+
+    Each side derives the node's systems from the same revision, unless their versions disagree.
+    """
+    unknown = Outlook(EligibilityState.FAILING, reason=SILENT, obstacles=(_cannot_keep(SILENT),))
+    outlooks = dict.fromkeys(final.systems, unknown) | sent.outlooks
+    return structs.replace(sent, outlooks=outlooks)
+
+
+def _cannot_acquire(reason: str) -> Impediment:
+    """Return an impediment that makes every acquisition fail, but spares what the node holds."""
+    return Impediment(reason, _ALL_DATA, fails=True)
+
+
+def _cannot_keep(reason: str) -> Impediment:
+    """Return an impediment under which no data point works, even if the node holds it."""
+    return Impediment(reason, _ALL_DATA, fails=False)
 
 
 def objects(change: Proposal, id: str) -> bool:
@@ -79,7 +95,7 @@ def _released(
 ) -> dict[str, tuple[str, ...]]:
     """Return, by system, the data points that a node releases because their settings change.
 
-    :param has_answered: the node has answered without a forecast, as an older version does.
+    :param has_answered: the node has answered without a forecast: it is older, or it objects.
     """
     released = {}
     for name, system in before.items():
@@ -101,7 +117,10 @@ def _systems(config: Config, id: str) -> dict[str, System]:
 def _undrained(
     record: Record | None, before: Mapping[str, System], after: Mapping[str, System]
 ) -> dict[str, tuple[str, ...]]:
-    """Return `Outlook.undrained` by system; an older node's drain is bound to the system's name."""
+    """Return, for each system that is not drained, the drained ones that pass it resources.
+
+    An older node's drain is bound to the system's name, so it does not follow those resources.
+    """
     drained = [
         name for name in before if state_without_setting(record, name) is EligibilityState.DRAINED
     ]
@@ -123,6 +142,10 @@ def _respelled(before: System, after: System) -> Iterator[str]:
                 yield datum
 
 
+def _differs_only_in_placement(before: System | None, after: System) -> bool:
+    return before is not None and _without_placement(before) == _without_placement(after)
+
+
 def _without_placement(system: System) -> System:
     """Return a system without the settings that concern only its placement."""
     return replace(system, homes={}, fenced=frozenset(), voters=(), order=())
@@ -139,12 +162,11 @@ def _gossiped(record: Record | None, system: str) -> Outlook:
 
 def _unable(outlook: Outlook, reason: str, *, unchanged: bool) -> Outlook:
     """Assume that a node acquires nothing, and keeps only what the change does not concern."""
-    acquiring = Impediment(reason, _ALL_DATA, fails=True)
-    keeping = Impediment(reason, _ALL_DATA, fails=False)
     if unchanged:
-        return structs.replace(outlook, obstacles=(acquiring,))
+        return structs.replace(outlook, obstacles=(_cannot_acquire(reason),))
     state = max(outlook.state, EligibilityState.FAILING)
-    return Outlook(state, outlook.penalty, reason, obstacles=(acquiring, keeping))
+    obstacles = (_cannot_acquire(reason), _cannot_keep(reason))
+    return Outlook(state, outlook.penalty, reason, obstacles=obstacles)
 
 
 def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable]) -> Outlook:
@@ -159,6 +181,7 @@ def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable
         if not data:
             continue
         is_route = "a route's" in reason  # the fixed wording of releases that send no forecast
+        # A route's missing interface does not make the acquisition fail; it just does not work.
         obstacles.append(Impediment(reason, data, fails=not is_route))
         if not is_route and (system.provider is not None or not interface):
             outlook = structs.replace(outlook, state=EligibilityState.UNFIT, reason=reason)

@@ -128,7 +128,8 @@ class ConfigCommands:
             `revision`; `seen`; `changes`, `doubts` (warnings), `moves`, `releases` and `uncertain`
             (see `Prediction`); `refusals`, which need `force`; `ignored`, the node-local settings
             that differ from this node's; `missing`, the nodes that did not vote, with their
-            `complaints`; and `without_vote`.
+            `complaints`; and `without_vote`. An "overtaken" answer lacks `seen` and `doubts`. Only
+            a reviewed change has `refusals`, and only an answer from consensus has `missing`.
         """
         file = request.get("file")
         if not isinstance(file, dict):
@@ -168,10 +169,11 @@ class ConfigCommands:
         for _ in range(ATTEMPTS):
             current = self.predecessor()
             file, unchanged = await self._reloader.in_thread(self._resolve, target, current)
-            current_digest = current.files[-1]
+            current_digest = current.files[-1]  # `files` has the digests, oldest first
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": current_digest}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
             if unchanged and failback is None:
+                # This node's revision may be outdated, so a majority must confirm it.
                 decision = await consensus.confirm()
                 if decision.outcome is not Outcome.DECIDED:
                     return answer | self._decision_fields(decision)
@@ -179,7 +181,7 @@ class ConfigCommands:
                     return answer | {"outcome": IN_FORCE, "revision": consensus.number}
                 continue  # the confirmation has brought a later revision
             if seen not in (None, current_digest):
-                break
+                break  # overtaken, as when the attempts run out
             answer |= (await self.review(file, current, move, failback)).answer
             vet(answer)
             if dry:

@@ -4,6 +4,18 @@ The *base* is the version of this node's file whose edits the cluster has alread
 file may be behind the cluster, so submitting all of it would undo changes made through other nodes.
 An edit *conflicts* if the cluster has changed the same value, or has withdrawn it since the base.
 A file without a "cluster" setting is that of an invitation, with which a new node joins.
+
+The versions of the cluster-wide settings are:
+
+- `wanted`: those in the file now.
+- `loaded`: those in the file at the last start or reload.
+- `committed`: those of the latest revision.
+- The base. It follows the file without a reload once a peer has committed the file's edits.
+  `AcceptorState.reloaded` then keeps `loaded` as JSON.
+
+That last case can hide an *undone* edit: a deployment adds a VIP to every file, a peer reloads, the
+base here follows, and an operator removes the VIP from the cluster. A reload here would now find no
+edit, although the file is not in effect. `_refuse_undone` reports that as a conflict.
 """
 
 from __future__ import annotations
@@ -71,13 +83,14 @@ class FileEdits:
         """Commit the cluster-wide edits in a valid file, then activate its node-local settings.
 
         :returns: the lines of a report.
-        :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`.
+        :raises FlipError: it is not in effect. Nothing has changed, except with `PartlyReloaded`,
+            perhaps with `OutcomeUnknown`, or if the first revision has overtaken a local reload.
         """
         reloader = self._reloader
         consensus = self._consensus
         wanted = shared(file)
         await self._refuse_undone(shared(reloader.loaded.file), wanted)
-        with reloader.staging(file):
+        with reloader.staging(file):  # the edits may need the file's node-local settings
             if problems := [*own_obstacles(reloader.loaded.config, await reloader.parse(file))]:
                 raise ConfigError(reloader.host.path, tuple(issue.problem for issue in problems))
             try:
@@ -85,7 +98,7 @@ class FileEdits:
             except NoFirstRevision as error:
                 return await self._reload_locally(file, error)
             try:
-                local_changes = await reloader.take(file)
+                local_changes = await reloader.take(file)  # activates the node-local settings
             except FlipError as error:
                 if report:
                     raise PartlyReloaded(str(error)) from error
@@ -112,7 +125,7 @@ class FileEdits:
 
         :param force: let the edits win conflicts, except those that the cluster has undone.
         :returns: the lines of a report; none if the file has no edits.
-        :raises FlipError: they were not committed.
+        :raises FlipError: they are not known to be committed.
         """
         consensus = self._consensus
         if "cluster" not in self._reloader.shared:
@@ -138,11 +151,14 @@ class FileEdits:
         releases = release_lines(answer["releases"])
         return [*answer["changes"], *warnings, *releases, f"{done}: revision {answer['revision']}"]
 
-    async def _submit(self, wanted: Values, force: bool) -> Answer:
+    async def _submit(self, wanted: Values, win_conflicts: bool) -> Answer:
+        """Submit the file's edits, merged into whichever revision is the latest."""
+
         def target(committed: Values) -> Values:
             # The base is looked up late, because learning a revision can invalidate it.
             state = self._consensus.state
-            result = edited(base_of(state), wanted, committed, force, withdrawn_since_base(state))
+            withdrawn = withdrawn_since_base(state)
+            result = edited(base_of(state), wanted, committed, win_conflicts, withdrawn)
             is_mixture = result is not wanted and result is not committed  # those two are valid
             if is_mixture:
                 _check_combination(self._reloader.host, result)
@@ -165,6 +181,7 @@ class FileEdits:
     async def _reload_locally(self, file: Values, error: NoFirstRevision) -> list[str]:
         """Activate a file on this node alone, because `error` prevents a first revision."""
         await self.review_local(shared(file))
+        # The `config_version` with which this file outranks those that the peers still run.
         precedence = self._reloader.precedence_for(file)
         changes = await self._reloader.take(file, precedence=precedence)
         if self._consensus.number:
@@ -222,6 +239,9 @@ def edited(
     withdrawn: Mapping[str, int] = MappingProxyType({}),
 ) -> Values:
     """Return the committed settings with the edits between `base` and `wanted`.
+
+    The result may be the very object `wanted` or `committed`, because `merge` returns an argument
+    to which its result is equivalent.
 
     :param force: let the edits win conflicts, except with `withdrawn` values.
     :param withdrawn: the values that the cluster has given up since the base.

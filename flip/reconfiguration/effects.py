@@ -27,9 +27,13 @@ LISTED = 5  # data points or nodes in one message
 class Proposal(NamedTuple):
     """A proposed change, and the state of the cluster.
 
+    A change of the servers takes several revisions, so there are several later configurations:
+    `after` is the next one, `settled` is reached without starting a new server, and `final` is the
+    last. Without such a change, they are the same.
+
     :ivar after: the configuration that follows at once.
     :ivar final: the configuration once all servers have joined or left.
-    :ivar held: by system and data point, the claims of the present nodes.
+    :ivar held: by system and data point, the claims of the present nodes, in any phase.
     :ivar present: the members that are not down.
     :ivar answers: the results of examining the change on each host that replied.
     :ivar records: the latest gossiped record of each present member that has one.
@@ -77,13 +81,14 @@ def untested(change: Proposal, name: str) -> list[str]:
         return []
     former = change.before.systems.get(name)
     checks = {*change.settled.systems[name].checks}
-    members = change.before.servers_of(name) if former is not None else ()
+    former_servers = change.before.servers_of(name) if former is not None else ()
     changed = former is None or checks != {*former.checks}
     nodes = []
     for id in change.staying(change.settled, name):
         # To a node that is new to the system, every check is new.
-        has_new_checks = changed if id in members else bool(checks)
-        if has_new_checks and id in change.answers and change.answers[id].forecast is None:
+        has_new_checks = changed if id in former_servers else bool(checks)
+        is_older_or_objects = id in change.answers and change.answers[id].forecast is None
+        if has_new_checks and is_older_or_objects:
             nodes.append(id)
     return nodes
 
@@ -126,7 +131,7 @@ def _simultaneous_readdressing(change: Proposal) -> Iterator[str]:
 
 
 def _unreachable_servers(change: Proposal) -> Iterator[str]:
-    """Yield each new VIP, route or rule that would cut its owner off from a server."""
+    """Yield the first few new VIPs, routes and rules that would cut an owner off from a server."""
     taken = _server_addresses(change.final) - _server_addresses(change.before)
     for system, datum, id in sorted(taken)[:LISTED]:
         yield (

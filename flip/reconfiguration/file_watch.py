@@ -8,6 +8,22 @@ there is nothing committed to compare with, so the node compares its file with t
 A file is *pending* if the node has started with it, but still runs the settings from before its
 edits; `Reload.pending` is then its fingerprint, and otherwise empty. The file of an *invitation*
 has no "cluster" setting, only what a new node needs to join.
+
+`shared(file)` is the cluster-wide part of a file, and `local(file)` the rest. `loaded.file` is the
+file of the last start or reload, whereas `loaded.shared` has the cluster-wide settings that the
+node runs. `consensus.number` is the latest revision, or 0; `consensus.accept` stores a new base.
+
+===============  ==========  ===========================================================
+state            entered by  each check
+===============  ==========  ===========================================================
+in effect        `_settle`   notes whether the file is behind; raises no alarm about it
+requested        `_reload`,  raises the alarm, until the file is found to be in effect
+                 `start`
+also pending     `start`     also tries to commit the file, once all nodes have restarted
+                             with it; before the first revision, may apply it locally
+===============  ==========  ===========================================================
+
+The check of the key (`_check_key`) is independent of these states.
 """
 
 from __future__ import annotations
@@ -49,7 +65,7 @@ class FileWatch:
     """The entry point for reloads, and the source of alarms and notes about the file.
 
     It is idle while the file matches the committed configuration, unless a key has been revoked. It
-    never submits an edit on its own unless every node was restarted with it.
+    never submits an edit on its own unless every member that the file keeps was restarted with it.
     """
 
     def __init__(
@@ -67,13 +83,13 @@ class FileWatch:
         self._timers = Timers(clock)
         self._requested = False  # a start or reload has asked for a file that is not in effect
         self._locked_out = False  # whether the file's key would not let the node rejoin
-        self._reason = ""  # why the last attempt failed
+        self._last_failure = ""  # why the last reload or commit failed; empty once settled
         self._retry_at = 0.0  # the earliest time for the next attempt
         self._compared: tuple[object, Comparison] | None = None  # the last inputs, and the result
         self._replaced = ""  # the fingerprint of the file before a local reload
         self._unreloaded: list[str] = []  # the peers that may still run that file
         self._last_outdated: str | None = None  # the last peer that had not restarted with the file
-        self._approved = False  # see `FileReport.approved`
+        self._approved = False  # whether this host was found able to serve under the pending file
         reloader.on_followed(lambda: self._schedule(0))
 
     @property
@@ -88,26 +104,36 @@ class FileWatch:
         loaded = self._reloader.loaded
         consensus = self._consensus
         file = shared(loaded.file)
-        base = consensus.base
         if loaded.invalid is not None:  # the node runs the revision, and has ignored its file
             self._requested = True
-        elif not consensus.number:  # it runs its file, or the previous one if that was edited
-            if base != loaded.shared:
-                consensus.accept(loaded.shared)
-            self._requested = file != loaded.shared
         else:
-            if "cluster" not in file:  # the file of an invitation has no edits
-                base = file
-            elif base is None:
-                base = legacy_base(consensus.state, file)
-            if base is not None and base != consensus.base:
-                consensus.accept(base)
-            self._requested = base != file
-        if self._requested and loaded.invalid is None and base is not None:
-            self._reloader.pending = fingerprint(file)
+            base = consensus.base
+            if consensus.number:
+                base = self._adopt_base(file)
+                self._requested = base != file
+            else:
+                # The node runs its file, or the previous one if it was edited since the last run.
+                if base != loaded.shared:
+                    consensus.accept(loaded.shared)
+                self._requested = file != loaded.shared
+            # Without a known base, the file's differences need not be edits.
+            if self._requested and base is not None:
+                self._reloader.pending = fingerprint(file)
         self._reloader.on_programs(self._publish)
         self._publish()
         self._schedule(0)
+
+    def _adopt_base(self, file: Values) -> Values | None:
+        """Return the base of a node that starts with a revision, and store it if it is new."""
+        consensus = self._consensus
+        base = consensus.base
+        if "cluster" not in file:  # the file of an invitation has no edits
+            base = file
+        elif base is None:
+            base = legacy_base(consensus.state, file)
+        if base is not None and base != consensus.base:
+            consensus.accept(base)  # a start does not wait for the write, which logs its failure
+        return base
 
     def stop(self) -> None:
         """Stop watching the file."""
@@ -128,7 +154,7 @@ class FileWatch:
             report = await self._edits.reload(await self._reloader.read())
         except FlipError as error:
             self._requested = True
-            self._reason = summary(error)
+            self._last_failure = summary(error)
             self._schedule(0)
             raise
         applied_locally = not self._consensus.number and self._reloader.fingerprint != before
@@ -145,6 +171,7 @@ class FileWatch:
         return [*report, behind] if behind else report
 
     def _schedule(self, delay: float) -> None:
+        """Schedule the next check, in place of one that is already scheduled."""
         self._timers.start(delay, self._start_check)
 
     def _start_check(self) -> None:
@@ -169,6 +196,7 @@ class FileWatch:
                 if problem.place == key_file.SETTING and self._consensus.number:
                     self._report_key(alarm=f"its key file cannot be used ({problem.message})")
         revision = self._consensus.revision
+        # Unlike `_schedule`, `ensure` keeps a check that was scheduled during this one.
         if check_again or self._locked_out:
             self._timers.ensure(PAUSE if self._requested else SLOW_PAUSE, self._start_check)
         elif revision is not None and revision.revoked:
@@ -215,23 +243,34 @@ class FileWatch:
         self._check_key(file)
         comparison = await self._compare(file)
         is_loaded = file == loaded.file  # it has not changed since the last start or reload
-        if not comparison.outstanding and not comparison.is_base:
+        base_lags = not comparison.outstanding and not comparison.is_base
+        if base_lags:
             # This node's revision may be outdated until it has heard from a quorum.
             if not self._knows_latest_revision():
-                self._schedule(PAUSE)
+                self._schedule(PAUSE)  # sooner than the caller would
                 return True
-            # If the base moves without a reload, remember what was loaded, so that the next reload
-            # can tell whether the cluster has undone an edit since. An earlier such record stays.
-            last_loaded = b"" if is_loaded else encode(shared(loaded.file))
-            await consensus.accept(shared(file), reloaded=consensus.state.reloaded or last_loaded)
-        # Without a base, the file of an earlier revision is taken to be merely outdated.
-        if not comparison.outstanding or (comparison.is_earlier and not self._reason):
+            await self._advance_base(file, loaded.file)
+        # Without a base, the file of an earlier revision is taken to be merely outdated, unless an
+        # attempt to commit it has failed.
+        merely_outdated = comparison.is_earlier and not self._last_failure
+        if not comparison.outstanding or merely_outdated:
             return self._report_committed(file, loaded.file, comparison.behind)
+        # An edit that nobody has asked for yet raises no alarm. A loaded file without a base does.
         if self._requested or (is_loaded and not consensus.has_base):
             self._alarm(f"has edits that are not committed ({few(comparison.outstanding, LISTED)})")
             if is_loaded and self._is_due() and await self._all_restarted(file):
                 await self._attempt(shared(file))
         return True
+
+    async def _advance_base(self, file: Values, loaded_file: Values) -> None:
+        """Make a file the base, because the cluster has committed all of its edits.
+
+        If the base moves without a reload, remember what was loaded, so that the next reload can
+        tell whether the cluster has undone an edit since. An earlier such record stays.
+        """
+        consensus = self._consensus
+        last_loaded = b"" if file == loaded_file else encode(shared(loaded_file))
+        await consensus.accept(shared(file), reloaded=consensus.state.reloaded or last_loaded)
 
     def _knows_latest_revision(self) -> bool:
         return self._node.parts.membership.ready and self._consensus.acceptor_set.is_latest()
@@ -272,16 +311,24 @@ class FileWatch:
             self._alarm("was not reloaded")
         else:
             self._settle()
+        await self._report_unreloaded()
+        return self._requested or bool(self._unreloaded)
+
+    async def _report_unreloaded(self) -> None:
+        """Raise an alarm while peers still run the file that a local reload has replaced here."""
         present = filter(self._consensus.acceptor_set.present, self._unreloaded)
         answers = await self._consensus.poll(present)
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
         self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, subject="file")
-        return self._requested or bool(self._unreloaded)
 
     async def _resolve_restart(self) -> None:
-        """Apply the startup file, unless a peer that lacks it still runs the previous one."""
+        """Apply the startup file, unless a peer that lacks it still runs the previous one.
+
+        It is committed if every peer has answered that the same file is pending there. Otherwise it
+        is applied to this node only.
+        """
         reloader = self._reloader
         roster = self._node.parts.membership.roster
         peers = roster.others
@@ -290,17 +337,20 @@ class FileWatch:
         answers = {} if self._not_restarted() else await self._consensus.poll(present)
         if self._consensus.number:  # the poll has brought a revision
             return
-        differing = {
+        lacking_file = {
             id: answer for id, answer in answers.items() if answer.pending != reloader.pending
         }
-        waiting = [id for id, answer in differing.items() if answer.running == reloader.fingerprint]
-        waiting = waiting or self._not_restarted()  # records may have arrived during the poll
+        not_restarted_yet = [
+            id for id, answer in lacking_file.items() if answer.running == reloader.fingerprint
+        ]
+        if not not_restarted_yet:
+            not_restarted_yet = self._not_restarted()  # records may have arrived during the poll
         unseen = older_nodes.unseen(roster, reloader.shared, reloader.loaded.file, answers)
-        unknown = [*filter(roster.present, unseen)]
-        if unknown:
-            self._alarm(f"has settings that {few(unknown)} may not support")
-        elif waiting:
-            self._alarm(f"has edits that {few(waiting)} did not restart with")
+        maybe_too_old = [*filter(roster.present, unseen)]
+        if maybe_too_old:
+            self._alarm(f"has settings that {few(maybe_too_old)} may not support")
+        elif not_restarted_yet:
+            self._alarm(f"has edits that {few(not_restarted_yet)} did not restart with")
         elif not self._is_due():
             self._alarm("has edits that are not committed")
         else:
@@ -310,7 +360,7 @@ class FileWatch:
                 # That peer cannot ask this node to review the file either, so gossip the result.
                 self._approved = await self._config_commands.suits_host(file)
                 self._publish()
-            all_restarted = not differing and len(answers) == len(peers)
+            all_restarted = not lacking_file and len(answers) == len(peers)
             await self._attempt(file, locally=not all_restarted)
 
     def _not_restarted(self) -> list[str]:
@@ -340,7 +390,7 @@ class FileWatch:
             return False
         members = [id for id in revision.members if id in file["servers"]]
         if len(members) < majority(len(revision.members)):
-            return False
+            return False  # too few of the current members to speak for the cluster
         # Ask one at a time, starting with the last that disagreed: one request is usually enough.
         for id in sorted(members, key=lambda id: id != self._last_outdated):
             answers = await consensus.poll([id] if consensus.acceptor_set.present(id) else [])
@@ -356,41 +406,53 @@ class FileWatch:
 
         :param locally: do not try to commit it.
         """
-        reloader = self._reloader
-        consensus = self._consensus
         try:
-            if not locally:
-                try:
-                    await self._edits.commit(file, force=True)
-                except (NoFirstRevision, NoMajority, ConfigError):
-                    if consensus.number:
-                        raise
-                    locally = True
-            if locally:
-                parts = self._node.parts
-                may_serve = parts.membership.has_quorum or parts.reconciler.ownership.held
-                if may_serve:  # otherwise the file can cause no outage here
-                    await self._edits.review_local(file)
-                await reloader.take(reloader.loaded.file, restarting=True)
-                if consensus.number:  # a revision arrived meanwhile, and takes precedence
-                    return
-                await consensus.accept(file)
+            committed = not locally and await self._commit(file)
+            in_effect = committed or await self._apply_locally(file)
         except FlipError as error:
-            self._reason = summary(error)
+            self._last_failure = summary(error)
             self._retry_at = self._node.parts.clock.seconds() + RETRY
-        else:
+            return
+        if in_effect:
             self._settle()
+
+    async def _commit(self, file: Values) -> bool:
+        """Commit the startup file; return False if it cannot become the first revision.
+
+        Its edits win conflicts, because the nodes were all restarted with it.
+
+        :raises FlipError: it failed for a different reason, or there is a revision already.
+        """
+        try:
+            await self._edits.commit(file, force=True)
+        except (NoFirstRevision, NoMajority, ConfigError):
+            if self._consensus.number:
+                raise
+            return False
+        return True
+
+    async def _apply_locally(self, file: Values) -> bool:
+        """Activate the startup file on this node alone; return whether it is now the base."""
+        parts = self._node.parts
+        may_serve = parts.membership.has_quorum or parts.reconciler.ownership.held
+        if may_serve:  # otherwise the file can cause no outage here
+            await self._edits.review_local(file)
+        await self._reloader.take(self._reloader.loaded.file, restarting=True)
+        if self._consensus.number:  # a revision arrived meanwhile, and takes precedence
+            return False
+        await self._consensus.accept(file)
+        return True
 
     def _settle(self) -> None:
         """Note that the file is in effect, and clear its alarm."""
         self._requested = False
-        self._reason = ""
+        self._last_failure = ""
         self._reloader.pending = ""
         self._publish()
         self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
 
     def _alarm(self, condition: str) -> None:
-        reason = f". Last attempt: {self._reason}" if self._reason else ""
+        reason = f". Last attempt: {self._last_failure}" if self._last_failure else ""
         message = f"{self._reloader.host.path} {condition}{reason}"
         self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
 

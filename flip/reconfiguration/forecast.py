@@ -145,7 +145,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
     uses_provider = any(system.provider for system in systems)
     subnets = host.subnets(()) if _has_routes(after) else None
     return Findings(
-        faults_before=interface_faults(host, before, before),
+        faults_before=interface_faults(host, before, before),  # those without any change
         faults=interface_faults(host, before, after),
         outdated=released,
         links=host.interfaces() if checks_links else None,
@@ -175,11 +175,11 @@ def _released(
 
     :param old: the result of `_detected` for `before`, as `new` is for `after`.
     """
-    detects = any(vips_of(config.systems.values()) for config in (before, after))
+    detects_interfaces = any(vips_of(config.systems.values()) for config in (before, after))
     released = {}
     for name, former in old.items():
         data = outdated(before.systems[name], after.systems[name] if name in new else None)
-        if name in new and former.provider and new[name].provider and detects:
+        if name in new and former.provider and new[name].provider and detects_interfaces:
             data |= outdated(former, new[name])  # the address leaves its detected interface
         if data:
             released[name] = tuple(sorted(data))
@@ -216,8 +216,9 @@ async def _failing_checks(
     origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
         for check, result in _present_results(parts, after.systems[name], origins[name]):
-            if result is not None and result.fit is not None:
-                if not result.fit or result.differs_since is not None:  # or about to fail
+            if result is not None and result.fit is not None:  # the check has a result
+                is_changing = result.differs_since is not None  # a passing one is about to fail
+                if not result.fit or is_changing:
                     failed[name, check] = _FailedCheck(
                         result.reason, result.silent, result.timed_out
                     )
@@ -235,7 +236,7 @@ async def _failing_checks(
 def _present_results(
     parts: NodeParts, system: System, origins: Sequence[str]
 ) -> Iterator[tuple[Check, CheckResults | None]]:
-    """Yield each check of a changed system, with the running node's results if they still apply.
+    """Yield each check of a system, with the running node's results if they still apply.
 
     A pause keeps the present state even of a changed check.
 
@@ -498,8 +499,9 @@ class _Forecaster:
             kept = self._held(name).difference(self._findings.outdated.get(name, ()))
             tolerated = already_affected & kept
             if data := tuple(datum for datum in fault.data if datum not in tolerated):
-                # The first kind also applies to what the node keeps, unlike the second. A VIP that
-                # is kept without a detectable interface would not survive a restart.
+                # `fails=False` says that they do not work, even if the node keeps them: a VIP
+                # without a detectable interface would not survive a restart. `fails=True` says that
+                # acquiring them fails.
                 yield Impediment(fault.reason, data, fails=False)
                 if fault.fails:
                     yield Impediment(fault.reason, data, fails=True)
@@ -512,6 +514,7 @@ class _Forecaster:
         if not all(self._hooks[system.name][event].runnable for event in ("alive", "down")):
             yield Impediment(ExclusionCause.PROGRAM.message, _ALL_DATA, fails=True)
         for name, reconciler in self._reconciler.systems.items():
+            # Every running system counts, because the change may move its data points to this one.
             # A failure says nothing if an interface explains it, or if the program is replaced.
             explained = any(fault.system == name for fault in self._findings.faults_before)
             alive = self._hooks[system.name]["alive"]

@@ -54,7 +54,8 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
         return
     was = before.bind or old.ip
     will_be = after.bind or new.ip
-    # A test would then fail on the socket that this node still has open.
+    # On the same port, a test could fail on the socket that this node still has open: if the
+    # address is the same, or if `bind` changes, because either one may be the wildcard address.
     collides_with_itself = new.port == old.port and (was == will_be or before.bind != after.bind)
     error = None if collides_with_itself else host.bind_error(will_be, new.port)
     if error is not None:
@@ -168,7 +169,10 @@ class InterfaceFault(NamedTuple):
 
 
 def interface_faults(host: HostAccess, before: Config, after: Config) -> list[InterfaceFault]:
-    """Return the problems that this node's systems in `after` have with the host's interfaces."""
+    """Return the problems that this node's systems in `after` have with the host's interfaces.
+
+    :param before: shows which addresses are flip's own, and what `interface` means to other hooks.
+    """
     links = host.interfaces() if after.me.systems else None
     if links is None:
         return []
@@ -179,7 +183,8 @@ def interface_faults(host: HostAccess, before: Config, after: Config) -> list[In
         if undetected is not None:
             data = tuple(point.id for point in without_interface(system))
             faults.append(InterfaceFault(name, "", undetected, data, fails=True, excludes=True))
-        # For other hooks, `interface` is a device only if its present value is one.
+        # To a hook that sets no addresses, `interface` may mean anything. It counts as a device
+        # only if the active configuration has a value that is one.
         names_devices = former is not None and any(link in links for link in interfaces_of(former))
         if sets_addresses(system) or names_devices:
             faults += _link_faults(system, interfaces_of(after.systems[name]), links)
@@ -210,8 +215,9 @@ def rejections(
     if not additions:
         return
     former = (before.systems[name] for name in before.me.systems)
-    ours = {addition.address.ip for system in former for _, addition in _additions(system)}
-    reasons = host.obstacles([addition for _, _, addition in additions], ours)
+    # The addresses that flip may have added itself under the active configuration.
+    own_ips = {addition.address.ip for system in former for _, addition in _additions(system)}
+    reasons = host.obstacles([addition for _, _, addition in additions], own_ips)
     grouped: dict[tuple[str, str, str], dict[str, None]] = {}  # ordered sets of data points
     for name, datum, addition in additions:
         if reason := reasons.get(addition.address):
@@ -248,7 +254,8 @@ def _link_faults(
             continue
         points = system.points.values()
         data = tuple(point.id for point in points if interface_of(point.config) == name)
-        # The master device of a port answers for its IPv4 addresses.
+        # Any other problem is that of a port, such as one of a bridge. Its master device still
+        # answers for its IPv4 addresses, but not for IPv6.
         dead = problem in (MISSING, DOWN) or name in interfaces(system, version=6)
         tolerated = problem == DOWN and is_unwatched(system, name)
         if data:
@@ -294,7 +301,10 @@ def interfaces_of(system: System) -> list[str]:
 
 
 def untried_checks(before: Config, system: System) -> list[Check]:
-    """Return the new checks of a system whose failure everywhere would release its data points."""
+    """Return the new checks of a system whose failure everywhere would release its data points.
+
+    Only under `"all_unfit": "release"` can a check do that, so all are new if that setting is.
+    """
     former = before.systems.get(system.name)
     tried = former.checks if former is not None and former.all_unfit == "release" else ()
     decisive = system.checks if system.all_unfit == "release" else ()

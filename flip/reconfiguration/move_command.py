@@ -86,9 +86,9 @@ class MoveCommand:
     def commit(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Commit the move of `name`, which may be qualified by `system`, to `target`.
 
-        :returns: the fields of `ConfigCommands.apply`, `Selection` and `MoveEdit`, except `file`,
-            `role`: whether the system follows a primary, and `failback`: whether the move ends the
-            target's wait for failback.
+        :returns: the fields of `ConfigCommands.apply`, and also `system` and `data`, which say what
+            moves; `pinned` (see `MoveEdit`); `role`, whether the system follows a primary; and
+            `failback`, whether the move ends the target's wait for failback.
         :raises CannotMove: with the reason.
         """
         name = _text(request, "name")
@@ -255,27 +255,31 @@ def _eligibility_obstacle(
     *,
     begun: bool,
 ) -> str | None:
-    """Return why a present node is no candidate and cannot become one by a failback; else None."""
+    """Return why a present node is no candidate and cannot become one by a failback; else None.
+
+    :param begun: whether the move is committed, so that its failback must be under way.
+    """
     view = node.reconciler.cluster_view
     chosen = view.candidates(system).servers
-    is_healthy = state <= EligibilityState.RETURNED
+    is_healthy = state in (EligibilityState.FIT, EligibilityState.RETURNED)
     if is_healthy and target in chosen:
         return None
     penalty = view.penalty(target, system)
     demoted = any(view.penalty(id, system) < penalty for id in chosen)
-    if state is EligibilityState.RETURNED and not demoted:  # it only waits for failback
-        if not begun:
-            return _failback_obstacle(node, system, target)
-        if is_failing_back(node.config, record, system):
-            return None
-    elif is_healthy:
+    only_awaits_failback = state is EligibilityState.RETURNED and not demoted
+    if only_awaits_failback and not begun:
+        return _failback_obstacle(node, system, target)
+    if only_awaits_failback and is_failing_back(node.config, record, system):
+        return None
+    if is_healthy and not only_awaits_failback:
         return (
             f"a failing health check demotes it by a penalty of {penalty}."
             " 'flip status' on that node names the check"
         )
     cause = exclusion_cause(record, system)
-    parts = node.config.systems[system].started_parts
-    description = state.name.lower() if cause is ExclusionCause.UNTOLD else cause.describe(parts)
+    started_parts = node.config.systems[system].started_parts
+    names_no_cause = cause is ExclusionCause.UNTOLD
+    description = state.name.lower() if names_no_cause else cause.describe(started_parts)
     return REMEDIES.get(cause, REMEDY).format(system=system, why=description)
 
 
@@ -308,6 +312,7 @@ def _role_obstacle(record: Record, system: str, parts: Sequence[str]) -> str | N
     if not role_report(record, system).role.passes:
         return "its role check does not pass. Promote its service first"
     cause = exclusion_cause(record, system)
+    # The states below FAILING are able to serve: fit, waiting for failback, or drained.
     fails = system in record.ineligible and cause.state >= EligibilityState.FAILING
     if not fails or cause is ExclusionCause.BARRED:
         return None
@@ -348,7 +353,8 @@ def _why_failed(
         return reason
     record = node.membership.roster[target].record
     # A record has the number of its active revision plus one.
-    late = waited > ROLLOUT and record is not None and record.revision <= revision
+    lacks_revision = record is not None and record.revision - 1 < revision
+    late = waited > ROLLOUT and lacks_revision
     if late and target in node.reconciler.cluster_view.ranks.behind():
         return f"{target} cannot serve {name}: {OUTDATED}."
     role = node.reconciler.roles.states.get(name)

@@ -110,7 +110,10 @@ def _require_movable(system: System, data: tuple[str, ...]) -> None:
 
 
 def placement(config: Config, revision: Revision, name: str) -> Config:
-    """Return `config` with the settings that place one system under a revision."""
+    """Return `config` with a revision's servers, and with one of its systems as the only one.
+
+    The system's `homes` are the default owners that the revision has recorded.
+    """
     servers, systems = layout(revision.cluster_settings())
     system = replace(systems[name], homes=revision.homes.get(name, {}))
     return replace(config, servers=servers, systems={name: system})
@@ -130,39 +133,63 @@ def edit(
 ) -> MoveEdit:
     """Return the settings that place `what` on `target`, and all else where it is.
 
-    A move changes no other default owner. But the data points of ineligible nodes are spread by
-    load, which it does change. Those that would shift are pinned to the nodes that have them.
+    A failover system only gets `target` at the front of its `order`. In a sharded system, the data
+    points get a `prefer`, and so do those that would otherwise shift (see `_pin_until_stable`).
 
-    :param eligible: the present candidates, which `target` joins if it waits for failback. Its own
-        share is then pinned too.
-    :raises CannotMove: one of them is not a server of the system in this revision.
+    :param eligible: the present candidates. If `target` is not among them because it waits for
+        failback, the move makes it one, and the data points that would return to it are pinned.
+    :raises CannotMove: a node that is to own a data point is not a server of the system in this
+        revision.
     """
     name = what.system
     before = placement(config, now, name)
     if before.systems[name].type == "failover":
         order = now.file["cluster"]["system"][name].get("order", ())
         return MoveEdit(_with(now.file, name, order=[*dict.fromkeys((target, *order))]), {})
+    return _pin_until_stable(config, now, before, what, target, eligible)
+
+
+def _pin_until_stable(
+    config: Config,
+    now: Revision,
+    before: Config,
+    what: Selection,
+    target: str,
+    eligible: frozenset[str],
+) -> MoveEdit:
+    """Return the edit that moves data points of a sharded system, and pins those that would shift.
+
+    A move changes no other default owner. But the data points of ineligible nodes are spread by
+    load, which it does change. For example, c is down and its x is on a. Moving y from b to a may
+    then shift x to b, so x is pinned to a.
+
+    A pin changes the load too, so this repeats. Every round but the last pins a further data point.
+
+    :param before: the `placement` under `now`.
+    """
+    name = what.system
     moved = dict.fromkeys(what.data, target)
     wanted = owners(before, name, eligible) | moved
-    pinned = dict[str, str]()
-    homes = owners(before, name)
+    default_owners = owners(before, name)
     # The data points that are not on their default owner, which are those that could shift.
     displaced = {
-        id: owner for id, owner in wanted.items() if homes[id] != owner and id not in moved
+        datum: node
+        for datum, node in wanted.items()
+        if default_owners[datum] != node and datum not in moved
     }
-    # A pin changes the load, and may shift further data points, so repeat until none does.
+    pinned = dict[str, str]()
     for attempt in count():
         file = _preferring(now.file, name, moved | pinned)
         after = placement(config, with_file(now, encode(now), file, move=True), name)
         placed = owners(after, name, eligible | {target})
-        pins = {datum: id for datum, id in wanted.items() if placed.get(datum) != id}
-        if not pins:
+        misplaced = {datum: node for datum, node in wanted.items() if placed.get(datum) != node}
+        if not misplaced:
             break
-        if pins.keys() <= {*moved, *pinned}:  # their `prefer` has no effect
+        if misplaced.keys() <= {*moved, *pinned}:  # their `prefer` has no effect
             raise CannotMove("The servers of the system are changing; run the command again.")
         if attempt >= SINGLY:
             pinned |= displaced
-        pinned |= pins
+        pinned |= misplaced
     return MoveEdit(file, pinned)
 
 
