@@ -23,7 +23,7 @@ flag             true if this node                           effect
 `acting`         is ready, and knows its own health          it may acquire and release (R1)
 `ending`         is leaving, or releases because isolated    it releases everything
 `_excluded`      must not serve, even without a next owner   the same
-`_gives_up_all`  must release due to the placement or R7     the same, but only while acting
+`_releases`      must release due to the placement or R7     the same, but only while acting
 ===============  ==========================================  ================================
 """
 
@@ -111,7 +111,7 @@ class SystemReconciler:
         self.acting = False
         self.ending = False
         self.has_quorum = False
-        self._gives_up_all = False
+        self._releases = False  # the subclass in `flip.adapters.holdings_system` sets it too
         self._excluded = False
         self._ready = False
         self.dropped: list[str] = []
@@ -270,7 +270,7 @@ class SystemReconciler:
         self._excluded = state is EligibilityState.EXCLUDED
         yields_to_caretaker = self._cluster_view.precedence.yields_system(self.system.name)
         all_owners_release = self.placement.candidates.releases  # although there is no next owner
-        self._gives_up_all = (all_owners_release or yields_to_caretaker) and not self._excluded
+        self._releases = (all_owners_release or yields_to_caretaker) and not self._excluded
         self._update_ending(readiness)
         if self._gates != before:
             self.mark_all()
@@ -278,7 +278,7 @@ class SystemReconciler:
     @property
     def _gates(self) -> tuple[bool, ...]:
         """The flags on which the decisions for all data points depend."""
-        return self._ready, self.acting, self.ending, self._gives_up_all, self._excluded
+        return self._ready, self.acting, self.ending, self._releases, self._excluded
 
     def _update_ending(self, readiness: Readiness) -> None:
         """Update whether this node releases everything, because it is isolated or leaving."""
@@ -540,7 +540,7 @@ class SystemReconciler:
             self.mark((datum,))  # no peer to consult: proceed once the claim is published
 
     def _situations(self) -> Situations:
-        ending = self.ending or (self._gives_up_all and self.acting)
+        ending = self.ending or (self._releases and self.acting)
         table = self._resource_table
         return Situations(
             self.system,

@@ -282,6 +282,13 @@ class SystemKeeperTests(HoldingsTestCase):
         self.hooks.succeed("a")
         assert_that((self.calls, phases(self.journal)), equal_to(([("dropped", "ip", "a")], {})))
 
+    def test_released_system_is_released_without_a_next_owner(self):
+        self.settle()
+        self.hooks.succeed("a")
+        self.keeper.released = True
+        self.keeper.plan({}, frozenset())
+        assert_that(self.settle(), equal_to(["down a"]))
+
     def test_repeated_failures_are_given_up(self):
         for _ in range(2):
             self.settle()
