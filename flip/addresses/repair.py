@@ -13,7 +13,7 @@ from flip.addresses.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.durations import backoff
 from flip.guard.interface import Point
-from flip.kernel.addressing.subnet_routes import has_route as needs_subnet_route
+from flip.kernel.addressing.subnet_routes import has_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
 from flip.log import few
 from flip.timers import Timers
@@ -190,7 +190,7 @@ def _needs_renewal(held: ManagedPoint) -> bool:
 
     With keep_addr_on_down, an IPv6 address outlives the route to its subnet.
     """
-    return bool(held.missing) or any(map(needs_subnet_route, held.assignment.addresses))
+    return bool(held.missing) or any(map(has_route, held.assignment.addresses))
 
 
 class OrderRepair:
