@@ -20,6 +20,8 @@ HISTORY = {
     "contents",  # of the state database
     "_all_due",
     "_asked",
+    "_last_attempt",
+    "_timeout_set_for",
     "_owned",  # the routes that flip removes if it finds them
     "_interfaces",  # detected after the start
     "_held_down",
@@ -30,7 +32,7 @@ HISTORY = {
 # A held resource is still owed the `on_release` call of an earlier configuration.
 OWED = {("parts", "state_hooks", "_duties"), ("parts", "state_hooks", "_listing")}
 # After the last fence is removed, the timeout stays for what is still being released.
-KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted")}
+KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted_delay")}
 EVENTS = ("journal", "_writer", "_history")  # their texts describe the past
 RANDOM = ("consensus", "_loop", "interval")
 # The longest hook timeout never drops, because hooks of an earlier configuration may still run.

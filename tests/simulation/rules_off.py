@@ -518,7 +518,7 @@ RULES: Mapping[str, Rule] = {
         [
             (flip.membership.probe, "TRIES", 3),
             (flip.membership.probe, "ENOUGH", 3),
-            (Detector, "_overdue", lambda *_: math.inf),
+            (Detector, "_ack_overdue_after", lambda *_: math.inf),
         ],
     ),
     "suspect": Rule(
