@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+from pathlib import Path
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
@@ -50,3 +51,13 @@ class GatewayTests(SynchronousTestCase):
         self.files.clear()
         assert_that(announcement.gateways6("eth0"), equal_to([]))
         assert_that(announcement.gateways4("eth0"), equal_to([]))
+
+
+class RouteFileTests(SynchronousTestCase):
+    def test_other_interface_may_have_any_bytes_in_its_name(self) -> None:
+        """Its routes must not prevent the announcements on all interfaces."""
+        routes = Path(self.mktemp())
+        routes.write_bytes(ROUTES.encode().replace(b"eth1", b"b\xc3\xbcro\xff"))
+        read = announcement._lines
+        self.patch(announcement, "_lines", lambda path: read(str(routes)))
+        assert_that(announcement.gateways4("eth0"), equal_to([socket.inet_aton("192.0.2.254")]))

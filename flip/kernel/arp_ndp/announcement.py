@@ -189,7 +189,7 @@ def forwards(interface: str) -> bool:
 
 def _lines(path: str) -> list[str]:
     try:
-        with open(path, encoding="ascii") as file:
+        with open(path, errors="surrogateescape") as file:  # an interface name can have any bytes
             return list(islice(file, ROUTES))
     except FileNotFoundError:
         return []
