@@ -67,7 +67,10 @@ class Disk(Protocol):
         """Rename an unreadable saved file to end in `mark`, a timestamp; return its new name."""
 
     def await_writable(self, *, touch: bool) -> None:
-        """Block while the file system is frozen or, with `touch`, cannot change a file's times."""
+        """Block while the file system is frozen.
+
+        :param touch: really change a file's times, and so also block while that hangs.
+        """
 
     def mark_stale(self) -> None:
         """Record that the database is missing writes."""
@@ -90,7 +93,7 @@ class StateDirectory:
         self._database = path / "journal.sqlite"
         self._stale = path / "journal.stale"
         self._lock = DirectoryLock(path)
-        self._files: set[Path] = set()  # the state that is known to have existed
+        self._expected_files: set[Path] = set()  # files whose absence means `deleted`
         self._index_fd: int | None = None  # see `_read_index`
         self._has_connected = False
 
@@ -116,7 +119,7 @@ class StateDirectory:
     @property
     def deleted(self) -> bool:
         """True if the directory or state in it was deleted while this process held the lock."""
-        files = self._files.copy()
+        files = self._expected_files.copy()
         return self.locked and not (self._lock.effective and all(map(os.path.exists, files)))
 
     def lock(self) -> None:
@@ -126,7 +129,9 @@ class StateDirectory:
 
     def _expect_files(self, *paths: Path) -> None:
         """Remember those of the files that exist, so that `deleted` notices their loss."""
-        self._files.update([*filter(os.path.exists, paths)])  # one step, because threads call it
+        self._expected_files.update(
+            [*filter(os.path.exists, paths)]
+        )  # one step, because threads call it
 
     def unlock(self) -> None:
         self._close_index()
@@ -146,11 +151,19 @@ class StateDirectory:
         )
         # A checkpoint blocks on the disk; this makes it a tenth as frequent as the default.
         database.execute(f"PRAGMA wal_autocheckpoint = {LONG_LOG}")
+        self._check_wal(database, former_index)
+        return database
+
+    def _check_wal(self, database: sqlite3.Connection, former_index: wal.Index | None) -> None:
+        """Mark the database as stale if SQLite silently drops damaged transactions from its WAL.
+
+        The WAL index says how far the log goes. `former_index` is what the last connection left,
+        and is compared with the index that this one builds.
+        """
         with suppress(sqlite3.Error):  # the caller gets the same error on first use
             database.execute("PRAGMA user_version").fetchone()  # makes SQLite read its WAL
             if wal.dropped_frames(self._database, former_index, self._read_index()):
                 self.mark_stale()
-        return database
 
     def _require_headroom(self) -> None:
         """Raise OSError if the disk or the user's quota is almost full.
@@ -207,7 +220,7 @@ class StateDirectory:
     def reject(self, mark: str, name: str = REGISTER) -> str:
         aside = self._path / f"{name}.unreadable-{mark}"
         os.replace(self._path / name, aside)
-        self._files = self._files - {self._path / name}
+        self._expected_files = self._expected_files - {self._path / name}
         return str(aside)
 
     def await_writable(self, *, touch: bool) -> None:
@@ -216,11 +229,11 @@ class StateDirectory:
         descriptor = self._lock.descriptor
         if descriptor is None:
             return
-        with suppress(OSError):
+        with suppress(OSError):  # only the wait matters; the transaction reports any error
             if touch:
                 os.utime(descriptor)
             else:
-                os.pwrite(descriptor, b"", 0)
+                os.pwrite(descriptor, b"", 0)  # changes nothing, but waits for a thaw
 
     def await_synced(self) -> None:
         """Block until the storage has completed or refused a write."""
@@ -291,7 +304,7 @@ class DirectoryLock:
         except OSError:
             os.close(fd)
             raise
-        self.release()
+        self.release()  # an earlier lock, whose file has been deleted or replaced
         self._fd = fd
 
     def release(self) -> None:

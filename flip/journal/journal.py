@@ -41,6 +41,12 @@ class Journal:
 
     Open the journal in the process that uses it, because locks and database connections do not
     survive a fork.
+
+    Two released names mislead: "trust" is a quarantine record, and a "down" is a verdict against
+    this node, not a `down` hook.
+
+    :ivar path: the location of the database, for use in messages.
+    :ivar clean: whether the journal listed everything that the previous run held; see `open`.
     """
 
     def __init__(
@@ -105,7 +111,8 @@ class Journal:
     def rewrite(self) -> Deferred[bool]:
         """Write the state again after its files were deleted; the result is that of `durable`."""
         self._writer.rewrite()
-        return Deferred.fromCoroutine(self.settled()).addCallback(lambda _: self.durable())
+        database_written = Deferred.fromCoroutine(self.settled())
+        return database_written.addCallback(lambda _: self.durable())
 
     @property
     def _contents(self) -> Contents:
@@ -230,7 +237,11 @@ class Journal:
             self._writer.write(partial(Store.remember_unleased, claims=claims))
 
     def inherit_fences(self, device: str | None, leases: Iterable[float]) -> None:
-        """Record, once, the fences with which a version that keeps no such record has run here.
+        """Record the watchdog device and leases with which this node ran before an upgrade.
+
+        A *fence* is such a pair. A lease that is too short for its device makes a node ineligible.
+        An inherited one is judged as the earlier version did, so that an upgrade causes no outage.
+        Only the first call on a database records anything, and a new node inherits nothing.
 
         Call this right after `open`, while a new node still has no state. The grant store also
         proves an earlier run, so that a damaged database makes no node ineligible.
@@ -360,7 +371,7 @@ class Journal:
         return self._writer.batch()
 
     def durable(self) -> Deferred[bool]:
-        """Write the grants and drain flags; the result fires with whether they are durable."""
+        """Write the grants, drains and roles; the result fires with whether they are durable."""
         return self._grant_store.durable()
 
     def write_pending(self) -> None:

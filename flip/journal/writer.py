@@ -3,6 +3,10 @@
 Memory always has the current state, and the database follows it. A transaction that takes `OVERDUE`
 seconds is *overdue*: hooks stop waiting for it, and the database is marked as stale, so that the
 next run does not trust it. After `HUNG` more seconds it is *hung*, which is reported as an error.
+
+Two records tell the next run that the database may lack claims. The *stale mark* is a separate
+file, for times when the database cannot be written. The fact "complete" is in the database. `open`
+turns a mark into "complete" = 0, which stays until a run has recorded its leftovers.
 """
 
 from __future__ import annotations
@@ -147,7 +151,7 @@ class Writer:
                 "the last writes of the previous run are missing or damaged; every resource"
                 " is treated as possibly active on this node until its state is determined"
             )
-        # This write tests the disk. It must precede `clear_stale`, whose mark it replaces.
+        # This write tests the disk. It comes first, so that a crash cannot lose both records.
         store.apply([partial(Store.remember, name="complete", value=self.contents.complete)])
         self._disk.clear_stale()
 
@@ -226,7 +230,11 @@ class Writer:
         self._held_changed(defer=False)
 
     def _held_changed(self, *, defer: bool) -> None:
-        if not self.contents.complete:  # a run's first records include all possible leftovers
+        """Mark the claims as complete, and write them unless that is to happen later.
+
+        That is true from a run's first change, in which it must record all possible leftovers.
+        """
+        if not self.contents.complete:
             self.contents.complete = True
             self._changes.append(partial(Store.remember, name="complete", value=1))
         if not (self._batching or defer):
@@ -234,7 +242,7 @@ class Writer:
 
     @contextmanager
     def batch(self) -> Iterator[None]:
-        """Commit all writes inside the context as one transaction."""
+        """Commit all writes inside the context as one transaction; batches do not nest."""
         self._batching = True
         try:
             yield
@@ -245,7 +253,7 @@ class Writer:
     def flush(self, *, probe: bool = False) -> None:
         """Write pending changes; after a failure, retry at most every `RETRY` seconds.
 
-        :param probe: test the disk even if nothing is pending.
+        :param probe: test the disk even if nothing is pending, with a transaction without changes.
         """
         if not self._opened or self.writing or not (probe or self._has_pending):
             return
@@ -264,13 +272,16 @@ class Writer:
         return bool(self._changes or self._held or self._pending_events or self._must_rewrite)
 
     def _take_pending(self) -> _Transaction:
+        """Move the pending changes into a transaction; events stay pending until it succeeds."""
         changes = self._changes
         if self._must_rewrite:
             changes = [partial(Store.replace, contents=self.contents.copy())]
         elif self._held:
             changes.append(partial(Store.hold, held=self._held))
         changes += [partial(Store.note_event, event=event) for event in self._pending_events]
-        transaction = _Transaction(changes, self._held, self.newest, self._must_rewrite)
+        transaction = _Transaction(
+            changes, held=self._held, newest_event=self.newest, rewrites=self._must_rewrite
+        )
         self._changes = []
         self._held = {}
         self._must_rewrite = False
