@@ -73,6 +73,8 @@ class BlockingRequests:
     def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
         """Run a dump and return the result of `read` for each entry, omitting None.
 
+        If changes interrupt all `ATTEMPTS`, the last result is returned, and may be inconsistent.
+
         :raises AddressError: netlink I/O fails, or the kernel rejects the dump.
         """
         for _ in range(ATTEMPTS):

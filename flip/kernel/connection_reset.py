@@ -61,19 +61,21 @@ class ConnectionResetter:
         deadline = self._table.now() + TIME_LIMIT
         handled: set[TcpConnection] = set()  # a connection whose reset fails is listed again
         places = {(address.ip, self._table.links[address.interface].number) for address in leaving}
-        # Each round lists a limited number of connections. The first ignores the deadline.
+        # Each round lists a limited number of connections that are not `handled` yet.
         while listed := self._connections.to(ips, handled):
             connections = _on_leaving_links(listed, places)
-            connected = {connection.ip for connection in connections}
-            if handled and self._table.now() >= deadline:
+            connected_ips = {connection.ip for connection in connections}
+            is_first_round = not handled
+            if not is_first_round and self._table.now() >= deadline:
                 _log.warn(
                     "not all connections to {ips} were reset: stopped after {count} to complete the"
                     " handover; the remaining idle clients wait for their TCP keepalive",
-                    ips=few(sorted(connected)),
+                    ips=few(sorted(connected_ips)),
                     count=len(handled),
                 )
                 return
-            await self._stop_receiving([address for address in leaving if address.ip in connected])
+            in_use = [address for address in leaving if address.ip in connected_ips]
+            await self._stop_receiving(in_use)
             if connections:
                 self._connections.reset(connections)
             handled.update(listed)
@@ -97,7 +99,7 @@ class ConnectionResetter:
         await self._exchange.execute_all(requests)
 
     def _leaving(self, changes: Sequence[AddAddress | RemoveAddress]) -> list[Address]:
-        """Return the addresses to reset: those present, whose connections no other one serves."""
+        """Return the present addresses that are removed with `resets`, and take their IP along."""
         if isinstance(changes, Renewal):
             return []
         removed = {change.address for change in changes if isinstance(change, RemoveAddress)}
@@ -112,9 +114,10 @@ class ConnectionResetter:
             address = change.address
             if address not in table.addresses:
                 continue
-            # The connections to an unbound IP survive as long as this host has it anywhere.
             ip = address.ip
-            if _is_bound(ip) or (ip not in added_ips and removed.issuperset(table.places(ip))):
+            # Connections survive as long as this host has their IP anywhere, unless they are bound.
+            ip_stays = ip in added_ips or not removed.issuperset(table.places(ip))
+            if _is_bound(ip) or not ip_stays:
                 leaving.append(address)
         return leaving
 
@@ -122,7 +125,8 @@ class ConnectionResetter:
         """Return the requests that stop an address from receiving packets."""
         link = self._table.links[address.interface]
         packed = pack(address.ip)
-        # The IP may be on other links too, and a VRF has its own local routes.
+        # The IP may be on other links too. A VRF has its own local routes, and the attribute
+        # `TABLE` then overrides `LOCAL_TABLE`.
         place = {INTERFACE: link.number, TABLE: link.table or None}
         route = route_payload(
             packed, 8 * len(packed), place, table=LOCAL_TABLE, scope=ANY_SCOPE, kind=LOCAL

@@ -150,7 +150,16 @@ def _arp_obstacle(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) ->
 
 
 def _virtual_arp_obstacle(read: Sysctls, vips: InterfaceVips, own: Iterable[Address]) -> str | None:
-    """Judge VIPs on a macvlan. As without one, a /32 outside the link's subnets may be routed."""
+    """Judge VIPs on a macvlan. As without one, a /32 outside the link's subnets may be routed.
+
+    Only the settings of "all" can be obstacles, because flip makes those of the macvlan:
+
+    | setting of "all" | the VIPs that need ARP and do not answer |
+    |---|---|
+    | arp_ignore 8 | those in a subnet of the parent or of the macvlan |
+    | arp_ignore 2 | those in a subnet of the parent, but in none of the macvlan |
+    | arp_filter | those in a subnet of the parent |
+    """
     ignore = read(4, "all", "arp_ignore") or 0
     filters = read(4, "all", "arp_filter")
     parent_ignore = _effective(read, vips.interface, "arp_ignore")
@@ -160,10 +169,10 @@ def _virtual_arp_obstacle(read: Sysctls, vips: InterfaceVips, own: Iterable[Addr
         return None
     addresses = vips.of(4)
     in_parent_subnets = set(_within(addresses, own))
-    in_vip_subnets = set(_within(addresses, addresses))
-    if ignore == NEVER and (in_parent_subnets or in_vip_subnets):
+    in_macvlan_subnets = set(_in_vip_subnets(addresses))
+    if ignore == NEVER and (in_parent_subnets or in_macvlan_subnets):
         return _blame_all("does not answer ARP", "arp_ignore", ignore)
-    if ignore == OWN_SUBNET and in_parent_subnets - in_vip_subnets:
+    if ignore == OWN_SUBNET and in_parent_subnets - in_macvlan_subnets:
         return _blame_all("does not answer ARP for a /32", "arp_ignore", ignore)
     if filters and in_parent_subnets:
         # Linux answers only on the interface that routes to the client.
@@ -180,7 +189,10 @@ def _silent_parent_obstacle(vips: InterfaceVips, own: Iterable[Address]) -> str 
 
 
 def _answers_for_all(ignore: int) -> bool:
-    """Return whether an arp_ignore that flip cannot override answers for other interfaces."""
+    """Return whether an arp_ignore that flip cannot override answers for other interfaces.
+
+    0 does so too, but flip overrides it: `OWN` on the interface is the greater value.
+    """
     return ignore > OWN_SUBNET and ignore != NEVER
 
 
@@ -208,7 +220,7 @@ def _virtual_ipv6_obstacle(read: Sysctls, vips: InterfaceVips, macvlan: Macvlan)
         return f"IPv6 is disabled by {_sysctl(6, 'default', 'disable_ipv6')}"
     if read(6, parent, "disable_ipv6"):  # replies need a route through the macvlan then
         routed = [vip for vip in vips.of(6) if not ip_address(vip.ip).is_link_local]
-        if len(_within(routed, routed)) < len(routed):
+        if len(_in_vip_subnets(routed)) < len(routed):
             return f"IPv6 is disabled by {_sysctl(6, parent, 'disable_ipv6')}"
     return _virtual_router_obstacle(read, vips, macvlan)
 
@@ -237,6 +249,11 @@ def _sysctl(version: int, interface: str, name: str) -> str:
 def _effective(read: Sysctls, interface: str, name: str) -> int:
     """Return the IPv4 setting that Linux uses: the greater of an interface's and that of "all"."""
     return max(read(4, conf, name) or 0 for conf in ("all", interface))
+
+
+def _in_vip_subnets(vips: Collection[Address]) -> list[Address]:
+    """Return the VIPs that have a subnet themselves, or are in that of one of the others."""
+    return _within(vips, vips)
 
 
 def _within(addresses: Iterable[Address], others: Iterable[Address]) -> list[Address]:

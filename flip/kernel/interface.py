@@ -379,7 +379,7 @@ class Kernel(Protocol):
         """Name the configured VIPs, so that they are not taken for the host's own addresses."""
 
     def misplaced(self) -> Collection[Address]:
-        """Return flip's addresses that could be mistaken for the host's own."""
+        """Return flip's addresses whose scope, position, deprecation or subnet route is wrong."""
 
     def outgoing(self, ip: str) -> int | None:
         """Return the index of the interface through which a destination is routed, or None."""

@@ -285,7 +285,7 @@ class LinuxKernel:
         self._table.order.expect(ips)
 
     def misplaced(self) -> Collection[Address]:
-        """Return flip's addresses that could be mistaken for the host's own."""
+        """Return flip's addresses that an `AddAddress` would correct."""
         return list(misplaced(self._table))
 
     def outgoing(self, ip: str) -> int | None:

@@ -151,7 +151,11 @@ class Changes:
     async def _next_batch(
         self, changes: Sequence[AddAddress | RemoveAddress], start: int
     ) -> _Results:
-        """Apply the next batch of changes, starting at index `start`."""
+        """Apply the next batch of changes, starting at index `start`.
+
+        The exchange adapts two batch sizes to the kernel's speed: `repetition` for changes in bulk,
+        and `batch` for those that are planned individually.
+        """
         candidates = changes[start : start + max(FEWEST, self._exchange.repetition)]
         count = alike(candidates)
         if count < FEWEST:
@@ -183,22 +187,26 @@ class Changes:
         if packed is None:
             return []
         if succeeded and isinstance(packed.plan.change, AddAddress):
-            # `order` would otherwise learn of them from notifications, which are filtered out.
-            plan = packed.plan
-            primaries = (
-                [plan.anchor] if plan.anchor else [address.ip for address in packed.addresses]
-            )
-            self._watch.change(
-                partial(self._table.order.add_all, plan.number, primaries, plan.scope)
-            )
+            self._record_order(packed)
         self._watch.drain()
         # After any notification, the order of events is unknown.
         if succeeded and notifications_before == self._watch.notifications:
             return self._record(packed.plan, packed.addresses)
-        if packed.plan.anchor is not None:  # deleting these addresses requires their anchor
-            for address in packed.addresses:
-                self._table.anchor_index.note(packed.plan.number, address.ip, (packed.plan.anchor,))
+        self._record_possible_anchor(packed)
         return []
+
+    def _record_order(self, packed: Bulk) -> None:
+        """Tell `Table.order` of the added addresses, whose notifications are filtered out."""
+        plan = packed.plan
+        primaries = [plan.anchor] if plan.anchor else [address.ip for address in packed.addresses]
+        self._watch.change(partial(self._table.order.add_all, plan.number, primaries, plan.scope))
+
+    def _record_possible_anchor(self, packed: Bulk) -> None:
+        """Note the anchor of addresses that may have been added; deleting them requires it."""
+        plan = packed.plan
+        if plan.anchor is not None:
+            for address in packed.addresses:
+                self._table.anchor_index.note(plan.number, address.ip, (plan.anchor,))
 
     async def _attempt(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         """Like `_execute`, but return a netlink failure as the error of every change."""
@@ -227,9 +235,11 @@ class Changes:
                     plans.append(plan)
                     requests += plan.requests
                     if plan.anchoring:
-                        (anchorings[plan.number, plan.anchor],) = plan.anchoring
+                        (anchoring,) = plan.anchoring
+                        anchorings[plan.number, plan.anchor] = anchoring
             return [*anchorings.values(), *requests]
 
+        # There is one outcome per request, in the order of `build`: anchors, then plan by plan.
         outcomes = iter(await self._exchange.execute(build))
         anchor_outcomes = {anchor: next(outcomes) for anchor in anchorings}
         results: _Results = []
@@ -238,9 +248,10 @@ class Changes:
                 results.append(plan)
             else:
                 outcome = plan.ended([next(outcomes) for _ in plan.requests])
-                # An address fails with its anchor, which has its lifetime.
-                of_anchor = anchor_outcomes.get((plan.number, plan.anchor), outcome)
-                results.append(self._result(plan, of_anchor if of_anchor.errno else outcome))
+                anchor_outcome = anchor_outcomes.get((plan.number, plan.anchor))
+                if anchor_outcome is not None and anchor_outcome.errno:
+                    outcome = anchor_outcome  # the anchor has the address's lifetime
+                results.append(self._result(plan, outcome))
         # The kernel sent its notifications before it replied. Read them here, so that those that
         # predate these changes are not mistaken for later events.
         self._watch.drain()

@@ -78,24 +78,36 @@ class AddressOrder:
     def add(self, message: AddressMessage) -> bool:
         """Record an address that the kernel reports; a known one keeps its position.
 
-        Return whether it is a VIP that has appeared with an unexpected scope.
+        Return whether it is a VIP that has appeared with an unexpected scope, so that a cached plan
+        for it is outdated.
         """
         self.sources.add(message)
-        if ":" in message.ip or message.anchor or message.flags & SECONDARY:  # no primary IPv4
+        if not _is_primary_ipv4(message) or self._has_position(message):
             return False
-        own = self._own[message.number]
-        virtual = self._virtual[message.number]
-        if (message.ip, message.prefix) in own or (message.prefix == 32 and message.ip in virtual):
-            return False
-        # A /32 with a label of its own ("eth0:x") or a narrow scope may be another cluster's VIP.
-        foreign = ":" in message.label or message.scope != UNIVERSE
-        if message.prefix == 32 and (foreign or self.sources.is_vip(message)):
-            virtual[message.ip] = _Position(message.scope, next(self._serials))
+        if self._is_virtual(message):
+            position = _Position(message.scope, next(self._serials))
+            self._virtual[message.number][message.ip] = position
             return message.scope != self.scope(message.number, hideable=True)
         if message.scope == UNIVERSE:
-            own[message.ip, message.prefix] = next(self._serials)
+            self._own[message.number][message.ip, message.prefix] = next(self._serials)
             self._changed()
         return False
+
+    def _has_position(self, message: AddressMessage) -> bool:
+        """Return whether an address is already recorded, as the host's own or as a VIP."""
+        own = self._own[message.number]
+        virtual = self._virtual[message.number]
+        return (message.ip, message.prefix) in own or (
+            message.prefix == 32 and message.ip in virtual
+        )
+
+    def _is_virtual(self, message: AddressMessage) -> bool:
+        """Return whether an address is a /32 that must not be taken for the host's own."""
+        if message.prefix != 32:
+            return False
+        # One with a label of its own ("eth0:x") or a narrow scope may be another cluster's VIP.
+        may_be_foreign_vip = ":" in message.label or message.scope != UNIVERSE
+        return may_be_foreign_vip or self.sources.is_vip(message)
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """Forget an address."""
@@ -117,10 +129,11 @@ class AddressOrder:
 
         :param hideable: whether the interface answers ARP for addresses of scope "host".
         """
-        behind_own_address = self.supervised and self._own[number]
-        if not hideable or behind_own_address or self.sources.needs_vip(number, 4):
-            return UNIVERSE
-        return HOST
+        if self.supervised and self._own[number]:
+            return UNIVERSE  # it is listed behind an address of the host
+        if not hideable:
+            return UNIVERSE  # it would not answer ARP otherwise
+        return UNIVERSE if self.sources.needs_vip(number, 4) else HOST
 
     def is_misplaced(self, number: int, ip: str, scope: int) -> bool:
         """Return whether a /32 is present with a different scope, or ahead of the host's own."""
@@ -133,3 +146,8 @@ class AddressOrder:
     def claimed(self, number: int) -> set[str]:
         """Return the primary addresses on an interface that this process has added or claimed."""
         return self._virtual[number].keys() & self._claimed
+
+
+def _is_primary_ipv4(message: AddressMessage) -> bool:
+    """Return whether an address has a position of its own in the IPv4 list."""
+    return not (":" in message.ip or message.anchor or message.flags & SECONDARY)

@@ -85,29 +85,42 @@ def plan(
         `_promoting` adds interface indexes to it, and `subnet_routes` pairs of subnet and IP.
     :raises AddressError: the change is impossible, or its deadline is too close.
     """
-    address = change.address
     numbers = _numbers(change, table)
     batch = set() if batch is None else batch
-    if isinstance(change, AddAddress):
-        if not numbers:
-            raise no_interface(address, table.links)
-        (number,) = numbers  # only a removal can have two
-        addition = _plan_add(
-            change, number, table, answers=answers, promoting=promoting, batch=batch
-        )
-        before, after = routing(address, change.valid, table, batch)
-        requests = [*_promoting(address, addition.number, table, promoting, batch), *before]
-        return addition._replace(
-            requests=[*requests, *addition.requests, *after], after=addition.after + len(after)
-        )
-    requests = []
-    after = []
+    if not isinstance(change, AddAddress):
+        return _plan_removal(change, numbers, table, promoting, batch)
+    address = change.address
+    if not numbers:
+        raise no_interface(address, table.links)
+    (number,) = numbers  # only a removal can have two
+    addition = _plan_add(change, number, table, answers=answers, promoting=promoting, batch=batch)
+    routes = routing(address, change.valid, table, batch)
+    promotion = _promoting(address, number, table, promoting, batch)
+    return addition._replace(
+        requests=[*promotion, *routes.before, *addition.requests, *routes.after],
+        after=addition.after + len(routes.after),
+    )
+
+
+def _plan_removal(
+    change: RemoveAddress,
+    numbers: Sequence[int],
+    table: Table,
+    promoting: Callable[[str], bool],
+    batch: set[Hashable],
+) -> Plan:
+    """Plan the deletion of an address from each of these interfaces; the last is the main one."""
+    if not numbers:  # the interface is gone, and the address with it
+        return Plan(change, number=0, requests=[])
+    address = change.address
+    requests: list[Request] = []
+    cleanups = 0  # how many requests follow the latest deletion
     for number in numbers:
         requests += _promoting(address, number, table, promoting, batch)
-        before, after = _unrouting(address, number, table, batch)
-        requests += [*before, *_deleting(address, number, table), *after]
-    # The last deletion is the main request. Without an interface there is none, and the index is 0.
-    return Plan(change, numbers[-1] if numbers else 0, requests, after=len(after))
+        routes = _unrouting(address, number, table, batch)
+        requests += [*routes.before, *_deleting(address, number, table), *routes.after]
+        cleanups = len(routes.after)
+    return Plan(change, numbers[-1], requests, after=cleanups)
 
 
 def routing(address: Address, valid: int | None, table: Table, batch: set[Hashable]) -> Surrounding:
@@ -211,11 +224,11 @@ def _plan_add(
             number,
             [*before_deletion, delete_address(existing, number), *after_deletion, add],
         )
-    requests, after = _replacing(change, number, table, add=add, anchor=anchor, scope=scope)
+    addition = _replacing(change, number, table, add=add, anchor=anchor, scope=scope)
     if anchor is None:
-        return Plan(change, number, requests, after, scope=scope)
+        return addition
     anchoring = new_address(address._replace(ip=anchor), number, change.valid, change.label, scope)
-    return Plan(change, number, requests, after, anchor=anchor, anchoring=(anchoring,), scope=scope)
+    return addition._replace(anchor=anchor, anchoring=(anchoring,))
 
 
 def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | None:
@@ -234,8 +247,8 @@ def _usable_anchor(anchor: str, number: int, scope: int, table: Table) -> str | 
 
 def _replacing(
     change: AddAddress, number: int, table: Table, add: Request, anchor: str | None, scope: int
-) -> tuple[list[Request], int]:
-    """Return `add` with the requests that replace the present address, and how many follow it.
+) -> Plan:
+    """Return a plan with `add` as its main request, and those that replace the present address.
 
     In the usual case, there is nothing to replace, and `add` stands alone.
     """
@@ -244,22 +257,24 @@ def _replacing(
     if assigned and (not assigned.serving or address in table.not_receiving):
         # Duplicate address detection is running or has failed, or the address stopped receiving for
         # a removal that then failed. It only answers again if it is deleted and re-added.
-        return [*_deleting(address, number, table), add], 0
+        return Plan(change, number, [*_deleting(address, number, table), add], scope=scope)
     old_anchors = [
         old for old in table.anchors(number, address.ip, address.prefix) if old != anchor
     ]
-    # In `old_anchors`, None stands for the address without an anchor. `Table.anchors` returns it
-    # for an absent address too, so it needs a deletion only if the address is `assigned`.
-    if old_anchors and (assigned or any(old_anchors)):
+    # None stands for the address without an anchor, but `Table.anchors` also gives it for an absent
+    # address, which needs no deletion.
+    is_absent = assigned is None and not any(old_anchors)
+    if old_anchors and not is_absent:
         # To Linux, the same IP with a different anchor is a separate address, so add it first.
         deletions = [delete_address(address, number, old) for old in old_anchors]
-        return [add, *deletions], len(deletions)
+        return Plan(change, number, [add, *deletions], after=len(deletions), scope=scope)
     is_primary_single = anchor is None and address.prefix == 32
     if is_primary_single and table.order.is_misplaced(number, address.ip, scope):
         # A /31 copy keeps the IP answering while the /32 is deleted and added again.
         add_twin, delete_twin = twin(address, number, change.marked)
-        return [add_twin, delete_address(address, number), add, delete_twin], 1
-    return [add], 0
+        requests = [add_twin, delete_address(address, number), add, delete_twin]
+        return Plan(change, number, requests, after=1, scope=scope)
+    return Plan(change, number, [add], scope=scope)
 
 
 def _deleting(address: Address, number: int, table: Table) -> list[Request]:

@@ -103,7 +103,7 @@ def _copies(request: Request, ips: Sequence[str]) -> list[bytes]:
         unchanged_parts = [message[:OWN], message[own_end:PEER], message[peer_end:]]
     else:
         unchanged_parts = [message[:OWN], message[own_end:]]
-    return [pack(ip).join(unchanged_parts) for ip in ips]
+    return [pack(ip).join(unchanged_parts) for ip in ips]  # the IP fills each gap
 
 
 @dataclass(slots=True)
@@ -122,7 +122,10 @@ class _Packed:
     promoting: dict[str, bool] = field(default_factory=dict)
 
     def holds(self, table: Table) -> bool:
-        """Return whether the messages are still valid: no change calls for a different plan."""
+        """Return whether the messages are still valid: no change calls for a different plan.
+
+        This also updates `losses`, once it has found that all addresses are present.
+        """
         # Searching for lost addresses is costly, so do it only once after each loss.
         if self.losses != table.losses and not table.has_all(self.addresses):
             return False
@@ -158,16 +161,23 @@ class BulkRenewer:
         """Try to renew; return False if the caller must plan each address individually."""
         try:
             self._watch.drain()  # interface indexes may have changed
-            packed = renewal.packed.get(renewal.valid)
-            if not isinstance(packed, _Packed) or not packed.holds(self._table):
-                if len(renewal.packed) >= LIFETIMES:
-                    renewal.packed.clear()
-                packed = renewal.packed[renewal.valid] = await self._pack(renewal)
-            return packed is not None and await self._send_in_time(
-                packed.messages, _latest(renewal)
-            )
+            packed = await self._cached_or_packed(renewal)
+            if packed is None:
+                return False
+            return await self._send_in_time(packed.messages, _latest(renewal))
         except AddressError:
             return False
+
+    async def _cached_or_packed(self, renewal: Renewal) -> _Packed | None:
+        """Return the cached messages for the present lifetime if they hold, or else `_pack`."""
+        cached = renewal.packed.get(renewal.valid)
+        if isinstance(cached, _Packed) and cached.holds(self._table):
+            return cached
+        if len(renewal.packed) >= LIFETIMES:
+            renewal.packed.clear()
+        packed = await self._pack(renewal)
+        renewal.packed[renewal.valid] = packed
+        return packed
 
     async def _send_in_time(self, messages: Sequence[bytes], latest: float) -> bool:
         """Send packed messages; return False if any failed or was sent too late.
@@ -211,18 +221,27 @@ class BulkRenewer:
         """Return the messages that renew these addresses, or None if any needs more than that."""
         all_alike = alike(additions) == len(additions)
         in_bulk = bulk(additions, self._table, planned) if all_alike else None
-        plans = [in_bulk.plan] if in_bulk else [planned(addition) for addition in additions]
-        if not all(map(self._only_renews, plans)):
+        if in_bulk is None:
+            plans = [planned(addition) for addition in additions]
+            if not all(map(self._only_renews, plans)):
+                return None
+            return [message for plan in plans for message in _lifetime_messages(plan)]
+        if not self._only_renews(in_bulk.plan):
             return None
-        if in_bulk and not in_bulk.plan.anchoring:
-            return in_bulk.messages
-        # An anchored address has no lifetime of its own, so only its anchor is renewed.
-        return [repeated(request) for plan in plans for request in plan.anchoring or plan.requests]
+        if in_bulk.plan.anchoring:  # one anchor serves all of these addresses
+            return _lifetime_messages(in_bulk.plan)
+        return in_bulk.messages
 
     def _only_renews(self, plan: Plan) -> bool:
         """Return whether a plan can be repeated: its address is present, and it deletes nothing."""
         removes = any(request.kind == DELETE_ADDRESS for request in plan.requests)
         return not (removes or plan.after) and plan.change.address in self._table.addresses
+
+
+def _lifetime_messages(plan: Plan) -> list[bytes]:
+    """Return the messages that renew an address; if it has an anchor, only that has a lifetime."""
+    requests = plan.anchoring if plan.anchoring else plan.requests
+    return [repeated(request) for request in requests]
 
 
 def _latest(renewal: Renewal) -> float:

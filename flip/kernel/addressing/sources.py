@@ -37,6 +37,14 @@ _LINK_LOCAL_IPV6 = ("fe8", "fe9", "fea", "feb")  # how the addresses in fe80::/1
 class SourceRule:
     """Tracks the host's own global addresses, and how long each interface has lacked one.
 
+    | event | effect on the wait of an interface and IP version |
+    |---|---|
+    | it loses an own address | begins, or begins again; for a shared one, on all interfaces |
+    | a VIP is claimed that a previous run left unusable | begins, unless it has had an address |
+    | the interface comes up or is deleted | begins again, if there is one |
+    | all lost addresses turn out to be VIPs | ends |
+    | `PATIENCE` has passed | ends, unless the interface is down |
+
     :param changed: called when a VIP may have to start or stop being a source.
     """
 
@@ -86,12 +94,12 @@ class SourceRule:
     def is_vip(self, message: AddressMessage) -> bool:
         """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
         interface, _, label = message.label.partition(":")
-        labels = CUTOVER_LABEL, "flip"[: room_for_label(interface)]  # see `hooks.linux.up`
+        hook_label = "flip"[: room_for_label(interface)]  # `hooks.linux.up` shortens it to fit
         is_expected = message.ip in self._claimed or message.ip in self._configured
         return (
             is_expected
             or message.marked
-            or bool(label and label in labels)
+            or (label != "" and label in (CUTOVER_LABEL, hook_label))
             or message.ip.startswith("127.")  # an anchor
         )
 
@@ -118,11 +126,17 @@ class SourceRule:
         """Treat a single address as flip's, even if it has neither mark nor label."""
         # A previous run has left this VIP unusable as a source. If no address of the host explains
         # that, it may have been in a wait, so this run begins one.
-        left_unusable = ip not in self._claimed and self._usable_singles[number].get(ip) is False
-        if left_unusable and not self._has_had_address(number, _version(ip)):
+        if self._was_left_unusable(number, ip) and not self._has_had_address(number, _version(ip)):
             self._wait(number, UNKNOWN, _version(ip))
         self._claimed.add(ip)
         self._reclassify(number, ip)
+
+    def _was_left_unusable(self, number: int, ip: str) -> bool:
+        """Return whether an address is present before its first claim, and cannot be a source."""
+        if ip in self._claimed:
+            return False
+        usable = self._usable_singles[number]
+        return ip in usable and not usable[ip]
 
     def claim_all(self, number: int, ips: Collection[str]) -> None:
         """Like `claim`, for many IPv4 addresses, of which this host has usually seen none."""
@@ -151,21 +165,17 @@ class SourceRule:
         version = _version(message.ip)
         if message.anchor or (version == 6 and message.scope != UNIVERSE):
             return
-        short_lived = message.valid is not None and message.valid <= TEMPORARY_LIFETIME
-        deprecated = version == 6 and message.flags & DEPRECATED
-        if deprecated and short_lived and message.prefix < 128:
-            return  # an `rtnetlink.temporary_address`
-        usable = message.scope == UNIVERSE  # whether Linux may select it as a source
-        is_single_vip = False
-        if message.prefix == (32 if version == 4 else 128):
-            if deprecated:
-                usable = False
+        if _is_temporary(message):
+            return
+        usable = _is_usable(message)
+        is_single = message.prefix == (32 if version == 4 else 128)
+        if is_single:
             self._usable_singles[message.number][message.ip] = usable
-            is_single_vip = self.is_vip(message)
         own = self._own[message.number, version]
-        if is_single_vip:
+        if is_single and self.is_vip(message):
+            # Linux reports a new IPv6 address late, so the decision may have changed since then.
             if version == 6 and usable != self.needs_vip(message.number, 6):
-                self._changed()  # Linux reports a new IPv6 address late
+                self._changed()
         elif usable and (message.ip, message.prefix) not in own:
             self._add_own(message, version)
 
@@ -207,7 +217,10 @@ class SourceRule:
             self._restart_waits(link.name)
 
     def _has_had_address(self, number: int, version: int) -> bool:
-        """Return whether the host has had an own address that explains why a VIP is no source."""
+        """Return whether the host has had an own address that explains why a VIP is no source.
+
+        An unknown interface counts as having had one, because no wait can begin for it.
+        """
         link = self._link_or_parent(number)
         if link is None or self.has_shared(link, version):
             return True
@@ -277,6 +290,26 @@ def leads_nowhere(link: Link) -> bool:
     A usable address there would become the source on other interfaces.
     """
     return len(link.mac) == len(BROADCAST) and not link.announces
+
+
+def _is_deprecated_ipv6(message: AddressMessage) -> bool:
+    return ":" in message.ip and bool(message.flags & DEPRECATED)
+
+
+def _is_temporary(message: AddressMessage) -> bool:
+    """Return whether an address looks like one that flip adds for a moment, to keep a route.
+
+    See `rtnetlink.temporary_address`.
+    """
+    short_lived = message.valid is not None and message.valid <= TEMPORARY_LIFETIME
+    return short_lived and message.prefix < 128 and _is_deprecated_ipv6(message)
+
+
+def _is_usable(message: AddressMessage) -> bool:
+    """Return whether an address counts as a source: it is global, and not a deprecated /128."""
+    if message.prefix == 128 and _is_deprecated_ipv6(message):
+        return False
+    return message.scope == UNIVERSE
 
 
 def _version(ip: str) -> int:

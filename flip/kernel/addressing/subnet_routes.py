@@ -13,8 +13,15 @@ An address without the flag is an *owner* of the kernel's route. A VIP that keep
 flip has added is one, until flip first changes it, which *disowns* it. A *lender* is a static owner
 that is not a VIP.
 
+| VIP | when it is added or renewed | when it is deleted |
+|---|---|---|
+| has its own route | the route is set first, with the same lifetime | the route is deleted |
+| borrows a route | nothing; once the lender has gone, it is `unrouted` | see `_abandoned` |
+| is an owner | as one of the above, and it is disowned | it is disowned |
+
 `plans` asks `SubnetRoutes` for the requests that must surround each change of an address. The
-`batch` that it passes along holds (subnet, IP) for each VIP that the same batch disowns.
+`batch` that it passes along holds (subnet, IP) for each VIP that the same batch disowns. The kernel
+has not reported that yet, so `_owners` still lists them.
 """
 
 from __future__ import annotations
@@ -136,19 +143,25 @@ class SubnetRoutes:
 
     def _record(self, subnet: Subnet, ip: str, owner: _Owner | None) -> None:
         """Record that an IP is an owner or, with None, that it is not or no longer."""
+        old = self._replace_owner(subnet, ip, owner)
+        vips = self._vips.get(subnet)
+        if not vips or owner == old:
+            return
+        if ip in vips:
+            self._changed()  # cached renewals must be planned again, with or without `_disowning`
+        elif old is not None and old.static:  # a lender has changed or gone
+            self._abandoned[subnet] = old.metric
+            self._changed()
+
+    def _replace_owner(self, subnet: Subnet, ip: str, owner: _Owner | None) -> _Owner | None:
+        """Set or delete an entry of `_owners`, and return the previous one."""
         owners = self._owners.pop(subnet, {})
         old = owners.pop(ip, None)
         if owner is not None:
             owners[ip] = owner
         if owners:
             self._owners[subnet] = owners
-        vips = self._vips.get(subnet, ())
-        if ip in vips:
-            if owner != old:  # cached renewals must be planned again, with or without `_disowning`
-                self._changed()
-        elif vips and old is not None and old.static and old != owner:  # a lender changes or goes
-            self._abandoned[subnet] = old.metric
-            self._changed()
+        return old
 
     def owns(self, number: int, address: Address) -> bool:
         """Return whether an address is an owner; planning then needs all addresses in the table."""
@@ -176,20 +189,25 @@ class SubnetRoutes:
         subnet = subnet_of(link.number, address.ip, address.prefix)
         if subnet is None:
             return Surrounding([], [])
-        vips = self._vips.setdefault(subnet, {})
-        borrowed = vips.get(address.ip)  # None if this process has not planned it yet
-        has_own_route = borrowed is False
-        vips[address.ip] = borrow  # listed first, so that `_has_lender` does not count this VIP
-        borrows = borrow and not has_own_route and self._has_lender(subnet)
-        vips[address.ip] = borrows
+        is_first_plan = address.ip not in self._vips.get(subnet, ())
+        borrows = self._choose_route(subnet, address.ip, may_borrow=borrow)
         before, after = self._disowning(address, subnet, link, batch)
         metric = _metric(link, address)
         if not borrows:
-            before.insert(0, _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, metric, valid))
-        elif borrowed is None and self._present(link.number, address.ip):
+            own_route = _route(NEW_ROUTE, CREATE | REPLACE, subnet, link, metric, valid)
+            return Surrounding([own_route, *before], after)
+        if is_first_plan and self._present(link.number, address.ip):
             # An earlier run has added the VIP, perhaps with a route of its own.
             after.append(_route(DELETE_ROUTE, _NO_FLAGS, subnet, link, metric))
         return Surrounding(before, after)
+
+    def _choose_route(self, subnet: Subnet, ip: str, *, may_borrow: bool) -> bool:
+        """List a VIP in `_vips`, and return whether it borrows the kernel's route."""
+        vips = self._vips.setdefault(subnet, {})
+        could_borrow = vips.setdefault(ip, True)  # False if it has its own route, which it keeps
+        # The VIP is listed now, so `_has_lender` cannot take it for its own lender.
+        vips[ip] = may_borrow and could_borrow and self._has_lender(subnet)
+        return vips[ip]
 
     def removing(self, address: Address, link: Link, batch: set[Hashable]) -> Surrounding:
         """Plan what must surround deleting a VIP, which may be absent; `batch` as for `adding`."""
@@ -207,6 +225,7 @@ class SubnetRoutes:
         return Surrounding(before, after)
 
     def _has_lender(self, subnet: Subnet) -> bool:
+        """Return whether a subnet with VIPs has a static owner that is not one of them."""
         owners = self._owners.get(subnet, {})
         vips = self._vips[subnet]
         return any(owner.static and ip not in vips for ip, owner in owners.items())
@@ -214,32 +233,45 @@ class SubnetRoutes:
     def _disowning(
         self, address: Address, subnet: Subnet, link: Link, batch: set[Hashable]
     ) -> Surrounding:
-        """Plan how a VIP stops being an owner without harm to the route's other users."""
+        """Plan how a VIP stops being an owner without harm to the route's other users.
+
+        1. A temporary address with the flag is added, so that Linux keeps the route.
+        2. The caller's request changes or deletes the VIP.
+        3. The temporary address is deleted.
+        4. The route, which has the VIP's lifetime, gets that of the remaining owners.
+        """
         owner = self._owners.get(subnet, {}).get(address.ip)
         if owner is None:
             return Surrounding([], [])
         batch.add((subnet, address.ip))
-        # The route has this VIP's lifetime, and must get that of the remaining owners.
-        repair = self._end_permanence if owner.static else self._renew_for_owners
-        after = repair(subnet, link, owner.metric, batch)
-        # Another address with the flag keeps Linux from cleaning up after this one.
-        # Search for a free one from the end of the subnet.
+        if owner.static:
+            repairs = self._end_permanence(subnet, link, owner.metric, batch)
+        else:
+            repairs = self._renew_for_owners(subnet, link, owner.metric, batch)
+        free_ip = self._free_ip(subnet)
+        if free_ip is None:
+            return Surrounding([], repairs)
+        add_temporary, delete_temporary = temporary_address(
+            address._replace(ip=free_ip), link.number, marked=True
+        )
+        return Surrounding([add_temporary], [delete_temporary, *repairs])
+
+    def _free_ip(self, subnet: Subnet) -> str | None:
+        """Return the highest IP of a subnet that is not on its interface, or None."""
         subnet_size = 1 << (128 - subnet.prefix)
         for host in reversed(range(subnet_size)[-_MOST_CANDIDATES:]):
             ip = format_ip(socket.AF_INET6, (subnet.network | host).to_bytes(16, "big"))
-            if not self._present(link.number, ip):
-                add_temporary, delete_temporary = temporary_address(
-                    address._replace(ip=ip), link.number, marked=True
-                )
-                return Surrounding([add_temporary], [delete_temporary, *after])
-        return Surrounding([], after)
+            if not self._present(subnet.number, ip):
+                return ip
+        return None
 
     def _end_permanence(
         self, subnet: Subnet, link: Link, metric: int, batch: set[Hashable]
     ) -> list[Request]:
         """Give a route that a static address made permanent the lifetime of its other owners.
 
-        The route is deleted, and added again if any owner remains.
+        The route is deleted, and added again if any owner remains. It is left alone if an owner
+        needs it forever, or if it is going to expire anyway.
         """
         until = self._needed_until(subnet, metric, batch)
         if until == math.inf or is_macvlan(link.name):  # a macvlan keeps its route to fe80::/64

@@ -37,7 +37,13 @@ class AnchorIndex:
     Linux treats an IPv4 address whose peer is another address on the same interface as a secondary
     of that address, its *anchor*, and deletes it together with the primary. The same IP with a
     different peer, or with none, is a separate address to the kernel. Both exist briefly while flip
-    replaces one with the other.
+    replaces one with the other, so an address has a tuple of anchors:
+
+    | anchors | the kernel has |
+    |---|---|
+    | `UNTIED`, which is `(None,)` | the address with its own lifetime, or no such address |
+    | `("127.1.2.3",)` | the address as a secondary of 127.1.2.3 |
+    | `(None, "127.1.2.3")` | both |
 
     :ivar broken: anchors with an address that outlived them or was added before them. Such an
         address would not expire with its anchor.
@@ -50,6 +56,7 @@ class AnchorIndex:
         self._anchors: dict[tuple[int, str], Anchors] = {}
 
     def __bool__(self) -> bool:
+        """Return whether any address has an anchor; if none has, callers skip the bookkeeping."""
         return bool(self._anchors)
 
     def of(self, number: int, ip: str) -> Anchors:
@@ -200,14 +207,15 @@ class Table:
         """Record a deletion; the address stays if it is still present with a different anchor."""
         self.subnet_routes.remove(message)
         anchors = self.anchors(message.number, message.ip, message.prefix)
-        if others := tuple(anchor for anchor in anchors if anchor != message.anchor):
-            if message.anchor is None:  # only the address without an anchor has a position
-                self.order.remove(message.number, message.ip, message.prefix)
-            if others != anchors:
-                self.revision += 1
-            self.anchor_index.note(message.number, message.ip, others)
-        else:
+        remaining = tuple(anchor for anchor in anchors if anchor != message.anchor)
+        if not remaining:
             self.remove(message.number, message.ip, message.prefix)
+            return
+        if message.anchor is None:  # only the address without an anchor has a position
+            self.order.remove(message.number, message.ip, message.prefix)
+        if remaining != anchors:
+            self.revision += 1
+        self.anchor_index.note(message.number, message.ip, remaining)
 
     def _record_anchor(self, message: AddressMessage) -> None:
         """Record the anchor of a /32; it is broken unless Linux made the address its secondary."""
@@ -215,7 +223,7 @@ class Table:
         if self.has(message.number, message.ip, 32):
             recorded = self.anchor_index.of(message.number, message.ip)
         if message.anchor not in recorded:
-            if recorded:
+            if recorded:  # the address now exists twice, so its plan must delete one
                 self.revision += 1
             self.anchor_index.note(message.number, message.ip, (*recorded, message.anchor))
         if message.anchor and not message.flags & SECONDARY:
@@ -274,8 +282,8 @@ class Table:
             old = self._addresses.get(address)
             attributes = assigned._replace(label=old.label) if old else assigned
             if address.interface == name:
-                self._set(address, attributes)
-            else:
+                self._set(address, attributes)  # what `assign` does, without a new `Address`
+            else:  # the interface has been renamed or deleted meanwhile
                 self.assign(number, address.ip, address.prefix, attributes)
 
     def remove_all(self, number: int, addresses: Iterable[Address]) -> None:
@@ -307,6 +315,7 @@ class Table:
         return next((other for other in others if other.interface == address.interface), None)
 
     def _set(self, address: Address, assigned: Assigned) -> None:
+        """Add an address, or replace its attributes."""
         old = self._addresses.get(address)
         was_serving = old is None or old.serving  # a new address is expected to serve
         if assigned.serving is not was_serving:
@@ -318,6 +327,7 @@ class Table:
         self._touched(address)
 
     def _drop(self, address: Address) -> Assigned | None:
+        """Delete an address; return its attributes, or None if it was absent."""
         self._touched(address)
         self.not_receiving.discard(address)
         assigned = self._addresses.pop(address, None)

@@ -39,8 +39,11 @@ ADVERTISEMENT = struct.Struct("!BBH I 16s")  # kind, code, checksum, flags, targ
 HOP_LIMIT = 52  # IPV6_HOPLIMIT
 PACKET_INFO = 50  # IPV6_PKTINFO
 PLACE = struct.Struct("=16xI")  # in6_pktinfo: an address (skipped), then the interface index
-_Place = tuple[str, bytes, bool]  # an interface name, a packed IP, and whether only replies count
 LINK_LOCAL_HOPS = 255  # a routed packet has a lower hop limit (RFC 4861, 7.1.2)
+
+# What a probe waits for: a claim on the named interface, of the packed IP, and whether it must be a
+# reply to this host. For example, ("eth0", IP, False) also ends with an announcement of the IP.
+_Query = tuple[str, bytes, bool]
 
 
 def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
@@ -127,9 +130,9 @@ class PendingProbes:
         self._reactor = reactor
         self._links = links
         self._limit = limit
-        self._waiting: dict[_Place, list[Deferred[str | None]]] = {}  # the unanswered probes
+        self._waiting: dict[_Query, list[Deferred[str | None]]] = {}  # the unanswered probes
         # The probes that have been sent, earliest deadline first. Answered ones stay until then.
-        self._deadlines: deque[tuple[float, _Place, Deferred[str | None]]] = deque()
+        self._deadlines: deque[tuple[float, _Query, Deferred[str | None]]] = deque()
         self._timers = Timers(reactor)
         self.listen: list[Callable[[bool], None]] = []
         self.catch_up: list[Callable[[], bool]] = []
@@ -141,7 +144,10 @@ class PendingProbes:
         self._heard: Callable[[str, str, bool], None] = lambda interface, ip, claimed: None
 
     def watch(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
-        """Implement `flip.kernel.interface.Kernel.overhear`."""
+        """Watch these IPs, and pass to `heard` what the readers `overhear`.
+
+        This implements `flip.kernel.interface.Kernel.overhear`.
+        """
         self.ranges = covering(ips)
         self.watches_ipv6 = any(":" in ip for ip in ips)
         self._heard = heard
@@ -170,7 +176,7 @@ class PendingProbes:
         :param replies: ignore announcements and requests from the address.
         :param sent: fires when the probe has been sent; by default, that is now.
         """
-        key = address.interface, pack(address.ip), replies
+        key = (address.interface, pack(address.ip), replies)
         answered: Deferred[str | None] = Deferred(lambda _: self._forget(key, answered))
         if not self._waiting:
             self._listen(listening=True)
@@ -180,7 +186,7 @@ class PendingProbes:
         sent.addCallback(self._start_timeout, key, answered)
         return answered
 
-    def _start_timeout(self, _: None, key: _Place, answered: Deferred[str | None]) -> None:
+    def _start_timeout(self, _: None, key: _Query, answered: Deferred[str | None]) -> None:
         self._deadlines.append((self._reactor.seconds() + self._limit, key, answered))
         self._timers.ensure(self._limit, self._expire)
 
@@ -193,9 +199,9 @@ class PendingProbes:
         :param reply: whether the claim is a reply to this host.
         """
         own_links = [link.name for link in self._links.values() if link.mac == mac]
-        if not all(map(is_macvlan, own_links)):  # it is a real MAC of this host
+        if own_links and not all(map(is_macvlan, own_links)):  # it is a real MAC of this host
             return
-        if interface in own_links:
+        if interface in own_links:  # a second owner of the virtual MAC; probes use the parent
             interface = parent_of(interface, self._links)
         any_claim = (interface, ip, False)
         if any_claim not in self._waiting:
@@ -215,7 +221,11 @@ class PendingProbes:
         self.catch_up.clear()
 
     def _expire(self) -> None:
-        """Complete the probes that have timed out."""
+        """Complete the probes that have timed out, after reading the frames that are queued.
+
+        Unread frames postpone that at most `LONGEST_BACKLOG` times. The count starts again only
+        once the queues are empty, so a lasting flood does not delay each later timeout too.
+        """
         now = self._reactor.seconds()
         emptied = [read() for read in self.catch_up]
         if not all(emptied) and self._postponed < LONGEST_BACKLOG:
@@ -234,12 +244,12 @@ class PendingProbes:
                 self._forget(key, answered)
                 answered.callback(None)
 
-    def _end(self, key: _Place, waiting: list[Deferred[str | None]], mac: str | None) -> None:
+    def _end(self, key: _Query, waiting: list[Deferred[str | None]], mac: str | None) -> None:
         for answered in list(waiting):
             self._forget(key, answered)
             answered.callback(mac)
 
-    def _forget(self, key: _Place, answered: Deferred[str | None]) -> None:
+    def _forget(self, key: _Query, answered: Deferred[str | None]) -> None:
         waiting = self._waiting[key]
         waiting.remove(answered)
         if not waiting:
@@ -253,10 +263,13 @@ class PendingProbes:
 
 
 class _ReplyReader(Reader):
-    """A socket that can carry replies to probes."""
+    """A socket that can carry replies to probes.
+
+    :param asked: the probes, to which it passes what it receives.
+    """
 
     def __init__(self, reactor: Any, sock: Sock, asked: PendingProbes) -> None:
-        self._asked = asked
+        self._probes = asked
         self._emptied = True
         asked.catch_up.append(self._catch_up)
         super().__init__(reactor, sock)
@@ -305,13 +318,13 @@ class ArpReader(_ReplyReader):
             _, sender_ip = claim
             # A gratuitous reply names its sender as the target too.
             reply = operation == frames.REPLY and target != sender_ip
-            self._asked.hear(interface, mac, sender_ip, reply=reply)
+            self._probes.hear(interface, mac, sender_ip, reply=reply)
             if broadcast:
-                self._asked.overhear(interface, target, claimed=False)
-        if self._asked.requested and broadcast and operation == frames.REQUEST:
-            self._asked.requested(interface, mac, target)
-        if self._asked.token_heard and (token := tokens.in_arp(data)):
-            self._asked.token_heard(interface, format_ip(socket.AF_INET, target), token)
+                self._probes.overhear(interface, target, claimed=False)
+        if self._probes.requested and broadcast and operation == frames.REQUEST:
+            self._probes.requested(interface, mac, target)
+        if self._probes.token_heard and (token := tokens.in_arp(data)):
+            self._probes.token_heard(interface, format_ip(socket.AF_INET, target), token)
 
 
 class AdvertisementReader(_ReplyReader):
@@ -343,11 +356,11 @@ class AdvertisementReader(_ReplyReader):
             return
         if claim := read_advertisement(data):
             _, _, _, flags, _ = ADVERTISEMENT.unpack_from(data)
-            self._asked.hear(interface, *claim, reply=bool(flags & frames.SOLICITED))
+            self._probes.hear(interface, *claim, reply=bool(flags & frames.SOLICITED))
         request = read_solicitation(data)
         # The packet info begins with the destination, which tells multicast from unicast.
-        if request and self._asked.requested and packet_info.startswith(frames.SOLICITED_NODE):
-            self._asked.requested(interface, *request)
-        if self._asked.token_heard and (token := tokens.in_discovery(data)):
+        if request and self._probes.requested and packet_info.startswith(frames.SOLICITED_NODE):
+            self._probes.requested(interface, *request)
+        if self._probes.token_heard and (token := tokens.in_discovery(data)):
             _, _, _, _, target = ADVERTISEMENT.unpack_from(data)
-            self._asked.token_heard(interface, format_ip(socket.AF_INET6, target), token)
+            self._probes.token_heard(interface, format_ip(socket.AF_INET6, target), token)

@@ -29,6 +29,8 @@ def installed_as(entry: Entry, state: RoutingState) -> tuple[Entry, ...]:
     it. Routes to both halves of the destination do that, because the longer prefix wins. If the
     halves cannot be used (see `RoutingState`), the route goes in front of the host's at metric 0.
     A route that is not *contested*, because the host has no such route, needs neither.
+
+    A configured IPv6 route always has a metric, and so is installed as it is.
     """
     if isinstance(entry, Rule) or entry.metric:
         return (entry,)
@@ -108,8 +110,13 @@ def _arrange_rules(installed: list[Entry], wanted: list[Entry]) -> list[Reroute]
 
 
 def _arrange_routes(installed: list[Entry], wanted: list[Entry]) -> list[Reroute]:
-    """Keep the foremost route that stays, and insert the others before and behind it."""
+    """Keep the foremost route that stays, and insert the others before and behind it.
+
+    For example, from [B, X, C] to [A, B, C, D]: B and C stay, X is deleted, A is inserted at the
+    front, and D at the back.
+    """
     present = set(installed)
+    # The position in `wanted` of the foremost route that is installed already.
     first = next((position for position, route in enumerate(wanted) if route in present), 0)
     kept, surplus = _keep(installed, wanted[first:])
     front = wanted[:first]
@@ -128,7 +135,11 @@ def _arrange_routes(installed: list[Entry], wanted: list[Entry]) -> list[Reroute
 
 
 def _keep(installed: Sequence[Entry], wanted: Sequence[Entry]) -> tuple[int, list[Entry]]:
-    """Return how many leading wanted entries can stay in place, and which entries to delete."""
+    """Return how many leading wanted entries can stay in place, and which entries to delete.
+
+    From [A, X, B] to [A, B, C], two stay and X is deleted. If the request that deletes X matches A
+    too, it would hit A instead. A must then go as well, and so must B, to stay behind A.
+    """
     places: list[int] = []  # the positions in `installed` of the entries that stay
     for position, entry in enumerate(installed):
         if len(places) < len(wanted) and entry == wanted[len(places)]:
@@ -144,13 +155,14 @@ def _keep(installed: Sequence[Entry], wanted: Sequence[Entry]) -> tuple[int, lis
 
 def _undisturbed(installed: Sequence[Entry], places: list[int], surplus: list[int]) -> list[int]:
     """Return the leading places that no deletion of a surplus entry would hit by mistake."""
+    # The hindmost position from which each entry is deleted; rules can have duplicates.
     last_deleted = {installed[position]: position for position in surplus}
 
     def is_safe(position: int) -> bool:
         """Return whether no entry behind this one is deleted by a request that matches it too."""
-        return all(
-            last_deleted.get(deleted, position) <= position
-            for deleted in _matched_by(installed[position])
+        return not any(
+            entry in last_deleted and last_deleted[entry] > position
+            for entry in _matched_by(installed[position])
         )
 
     return list(takewhile(is_safe, places)) if surplus else places

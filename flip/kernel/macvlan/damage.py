@@ -43,7 +43,12 @@ Route = tuple[int, bytes, int]  # the type, destination and prefix length
 
 
 class DamageCheck:
-    """Decides when the macvlan with one name must be replaced."""
+    """Decides when the macvlan with one name must be replaced.
+
+    That needs damage that is seen now and has lasted for `GRACE`. The link's attributes are seen on
+    every call, but the routes only when a listing is due. After a replacement, the next one waits
+    for `AGAIN`, unless a listing has found the macvlan intact meanwhile.
+    """
 
     def __init__(self, table: Table, exchange: KernelRequests) -> None:
         self._table = table
@@ -61,26 +66,35 @@ class DamageCheck:
         :raises AddressError: the routes cannot be listed.
         """
         now = self._table.now()
+        for damage in await self._observe(link, parent, vips, now):
+            has_lasted = now >= self._since[link.number, damage] + GRACE
+            if has_lasted and now >= self._replaced + AGAIN:
+                self._note_replacement(now)
+                return damage
+        return None
+
+    async def _observe(
+        self, link: Link, parent: Link, vips: Collection[Address], now: float
+    ) -> list[str]:
+        """Update `_since`, and return the damage that is seen now, not only in an old listing."""
         link_damage = list(_of_link(link, parent))
-        route_damage: list[str] = []  # only a fresh listing justifies a replacement
+        seen = link_damage
         if not link.up:
             self._missing = []
         elif now >= self._next_listing:
             await self._check_routes(link, vips, now)
-            route_damage = self._missing
-            if not link_damage and not route_damage:
+            seen = link_damage + self._missing
+            if not seen:  # the macvlan is intact
                 self._replaced = -math.inf
-        # Damage that is no longer seen is forgotten, so that its `GRACE` starts afresh.
+        # Damage that has ended is forgotten, so that its `GRACE` starts afresh.
         keys = ((link.number, damage) for damage in (*link_damage, *self._missing))
         self._since = {key: self._since.get(key, now) for key in keys}
-        for damage in link_damage + route_damage:
-            has_lasted = now >= self._since[link.number, damage] + GRACE
-            if has_lasted and now >= self._replaced + AGAIN:
-                self._replaced = now
-                self._missing = []  # the replacement gets a new listing
-                self._next_listing = now + GRACE
-                return damage
-        return None
+        return seen
+
+    def _note_replacement(self, now: float) -> None:
+        self._replaced = now
+        self._missing = []  # the replacement gets a new listing
+        self._next_listing = now + GRACE
 
     async def _check_routes(self, link: Link, vips: Collection[Address], began: float) -> None:
         """Update `_missing`, and plan the next listing: soon if it must confirm new damage."""
