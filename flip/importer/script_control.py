@@ -50,7 +50,10 @@ _KILLS = re.compile(rf"(?<![\w-])(?:{'|'.join(_SIGNALLERS)})(?![\w-])")
 # `systemctl disable --now`. The first verb that matches counts.
 _VERBS = {
     "restarts": re.compile(r"(?<![\w-])(?:try-|force-|cond)?re(?:start|load)(?!\w)"),
-    "starts": re.compile(r"(?<![\w-])(?:--)?start(?![\w-])"),
+    "starts": re.compile(
+        r"(?<![\w-])(?:--)?start(?![\w-])"
+        r"|^(?=.* enable(?!\S))(?=.* --now(?!\S))"  # `enable` and `--now`, in either order
+    ),
     "stops": re.compile(r"(?<![\w-])(?:(?:--|force-|cond)?stop|--now)(?![\w-])"),
 }
 # A command that runs keepalived directly, such as `sudo /usr/sbin/keepalived -D`.

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from flip.importer import script_effects
 from flip.importer.script_effects import effects
-from flip.importer.script_review import lost_failovers, remarks
+from flip.importer.script_review import lost_failovers, remarks, unwanted_starts
 from tests.importer.files import FileTestCase
 
 PRIVATE = "but flip has temporary directories of its own"
@@ -79,6 +79,12 @@ class FailoverTests(ScriptCase):
             "kill -HUP $(pidof keepalived); exit 1",
         ):
             assert_that(lost_failovers(self.script(body)), has_length(1), body)
+
+    def test_enabling_keepalived_with_now_starts_it(self):
+        for body in ("systemctl enable --now keepalived", "systemctl --now enable keepalived"):
+            assert_that(unwanted_starts(self.script(body)), has_length(1), body)
+        for body in ("systemctl disable --now keepalived", "systemctl enable keepalived"):
+            assert_that(unwanted_starts(self.script(body)), empty(), body)
 
     def test_script_is_found_behind_an_interpreter(self):
         argv = ["timeout", "5", "/bin/bash", "-e", *self.script(RESTART_FIRST)]
