@@ -110,6 +110,7 @@ def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
             )
             if counterpart := next(counterparts, None):
                 _add(ledger, counterpart, file, instance)
+                by_address |= dict.fromkeys(_keys(instance), counterpart)
             else:
                 matched.append(router)
     return matched
