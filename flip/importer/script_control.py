@@ -22,28 +22,48 @@ _VARIABLE = re.compile(r"\$\{?(\w+)")  # $NAME or ${NAME
 # keepalived.service, rckeepalived, ${UNIT:-keepalived}, the [k]eepalived of `ps | grep`, vrrp.pid
 # and $PPID. The directory in /etc/keepalived/check.sh does not match.
 _NAME = re.compile(
-    r"(?:(?<![\w.-])|(?<=:-))(?:(?:rc)?\[?k\]?eepalived?(?:\.service|\.pid)?|vrrp\.pid)(?![\w/.-])"
-    r"|\$\{?PPID"
+    r"""
+    (?: (?<![\w.-]) | (?<=:-) )     # the start of a word, or of the default in ${UNIT:-...}
+    (?: (?:rc)? \[?k\]? eepalived?  # also without the d, as in `grep keepalive`
+        (?:\.service|\.pid)?
+      | vrrp\.pid
+    )
+    (?![\w/.-])                     # the end of a word, and not a directory
+    | \$\{?PPID
+    """,
+    re.VERBOSE,
 )
 _RELATED = re.compile(r"[\w-]*keepalived[\w@-]*")  # such as a container that is named after it
 # The beginning of the name as a search pattern, such as keepal, ^keep or *keepaliv*.
 _NAME_PREFIX = re.compile(r"[*^.]*\[?k\]?eep(?:al?i?v?)?(?:\.?[*+])?")
+# Programs that take such a pattern.
 _SEARCHERS = re.compile(r"[efp]?grep|pkill|killall|systemctl")
 # Programs whose arguments with spaces are commands or patterns, not messages.
 _TAKES_COMMAND = re.compile(r"[efp]?grep|awk|pkill|eval|trap|flock|runuser|ssh|su|sudo")
+# Programs that stop keepalived, unless they are given a `_NONFATAL_SIGNAL`.
 _SIGNALLERS = ("kill", "pkill", "killall", "killproc")
+# Programs that test keepalived if none of the `_VERBS` applies.
 _TESTERS = ("pgrep", "pidof", "ps", "systemctl", "service")
-# Programs that can stop or start a service.
+# Programs that can stop or start a service. Text that names one is code, even where it has spaces
+# like a message, or is in a script in a different language.
 _CONTROLLER = re.compile(
     r"(?<![\w-])(?:p?kill(?:all|proc)?|systemctl|(?:rc-)?service|init\.d|invoke-rc\.d|docker|podman"
     r"|supervisorctl|monit)(?![\w-])"
 )
-# A signal that does not end keepalived, written as in -HUP, -s HUP or --signal=SIGHUP. The group
-# `tests` has those that only test it (0) or make it print (USR1 or 10, USR2 or 12, and
-# `$(keepalived --signum=DATA)`). The others, HUP or 1, reload it.
+# A signal that does not end keepalived, written as in -HUP, -s HUP or --signal=SIGHUP.
 _NONFATAL_SIGNAL = re.compile(
-    r"(?<!\S)(?:-|-[sn] *|--signal[= ])(?:SIG)?(?:(?P<tests>0|1[02]|USR[12]|\$\(.*signum\S*)|1|HUP)"
-    r"(?![\w-])"
+    r"""
+    (?<!\S) (?: - | -[sn][ ]* | --signal[= ] ) (?:SIG)?
+    (?: (?P<tests>
+            0                   # only tests the process
+          | 1[02] | USR[12]     # make it print its state
+          | \$\(.*signum\S*     # as in $(keepalived --signum=DATA)
+        )
+      | 1 | HUP                 # reloads it
+    )
+    (?![\w-])
+    """,
+    re.VERBOSE,
 )
 _KILLS = re.compile(rf"(?<![\w-])(?:{'|'.join(_SIGNALLERS)})(?![\w-])")
 # The subcommands of service managers, such as try-restart, --start and force-stop; --now is that of
@@ -61,7 +81,7 @@ _DAEMON = re.compile(r"(?:(?:sudo|nohup|exec) )*(?:\S*/s?bin/)?keepalived(?: -.*
 # The options with which that command exits at once.
 _ONLY_PRINTS = re.compile(r" (?:-[tvh]|--(?:config-test|version|help|signum))")
 _SINKS = ("logger", "mail", "mailx", "curl", "tee")  # their arguments reach no other command
-_PRINTERS = ("echo", "printf")
+_PRINTERS = ("echo", "printf")  # their arguments are messages, unless piped to `_PIPE_RUNNERS`
 _PIPE_RUNNERS = (*shell.SHELLS, "at", "batch", "xargs")  # they run what is piped to them
 
 
@@ -73,10 +93,12 @@ def is_named(text: str) -> bool:
 def concerns(commands: Sequence[SimpleCommand], variables: Container[str]) -> bool:
     """Return whether commands name keepalived, or search for the beginning of its name.
 
-    :param variables: the names of those whose value came from such commands. Using one counts too.
+    :param variables: the shell variables that stand for keepalived, such as PID after
+        `PID=$(pidof keepalived)`. A command that uses one concerns keepalived too.
     """
     for command in commands:
         words = _without_messages(command)
+        # `grep -v keepalived` selects everything but keepalived.
         excludes_matches = command.name.endswith("grep") and "-v" in words
         if command.name in _SINKS or excludes_matches:
             continue
@@ -116,10 +138,10 @@ def _command_lines(commands: Sequence[SimpleCommand], is_shell: bool) -> Iterato
     """Yield the commands as text, without the messages among their arguments."""
     runs_input = any(command.name in _PIPE_RUNNERS for command in commands)
     for command in commands:
-        is_message = command.name in _SINKS or (command.name in _PRINTERS and not runs_input)
+        only_reports = command.name in _SINKS or (command.name in _PRINTERS and not runs_input)
         # The script of `sh -c` is skipped here because `script_effects` reads it as a source of its
         # own.
-        if is_message or command.name in shell.DECLARATIONS or shell.inline_script(command.words):
+        if only_reports or command.name in shell.DECLARATIONS or shell.inline_script(command.words):
             continue
         line = " ".join(_without_messages(command))
         if is_shell or _CONTROLLER.search(line):
@@ -147,10 +169,19 @@ def may_concern(commands: Sequence[SimpleCommand]) -> bool:
 
 
 def is_quotable(commands: Sequence[SimpleCommand]) -> bool:
-    """Return whether commands use only programs that take no password as an argument."""
-    plain = (*_SIGNALLERS, *_TESTERS, "keepalived", "cat", "grep", "awk", "cut", "xargs")
+    """Return whether commands are safe to show: none of their programs takes a password."""
+    without_passwords = (
+        *_SIGNALLERS,
+        *_TESTERS,
+        "keepalived",
+        "cat",
+        "grep",
+        "awk",
+        "cut",
+        "xargs",
+    )
     for command in commands:
         words = command.words[1:] if command.name == "sudo" else command.words
-        if words and os.path.basename(words[0]) not in plain:
+        if words and os.path.basename(words[0]) not in without_passwords:
             return False
     return True

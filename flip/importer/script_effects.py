@@ -5,9 +5,9 @@ fail as flip's user in flip's sandbox, and which statements may change something
 cutover use that to decide whether flip can run a script in keepalived's place. The analysis is a
 heuristic, and blocks while it reads files.
 
-A *reader* is a command that any user can run and that changes nothing. A *wrapper*, such as `sudo`
-or `timeout`, only runs the command that follows it. `at` is the position of a statement in its
-script.
+A *reader* is a command that any user can run and that changes nothing, except with arguments such
+as those of `curl -X POST`. A *wrapper*, such as `sudo` or `timeout`, only runs the command that
+follows it. `at` is the position of a statement in its script.
 """
 
 from __future__ import annotations
@@ -75,6 +75,8 @@ _PROGRAM = re.compile(r"[\w./+-]+")  # other words may be data, such as a token 
 class Source:
     """A script or command line, with its parsed statements.
 
+    `commands` and `callers` are filled in while the scripts are read.
+
     :ivar path: None for a command line.
     :ivar around: the innermost compound command around each statement.
     :ivar commands: those of each statement, with the variables that have a constant value expanded.
@@ -129,7 +131,10 @@ class Effects:
 
     @property
     def only_probes(self) -> bool:
-        """Whether it changes nothing on any host. A file does not show that: hosts can differ."""
+        """Whether it is known to change nothing, on any host.
+
+        A command that runs a script file never is, because the file can differ on other hosts.
+        """
         return not (self.files or self.unread or self.active)
 
 
@@ -176,24 +181,28 @@ class _Reader:
     ) -> None:
         """Record the effects of one command of a statement."""
         place = source.place(source.statements[at])
-        privileged = self.found.privileged
-        privileged += (f"{place} {problem}" for problem in _file_problems(command))
+        self.found.privileged += (f"{place} {problem}" for problem in _file_problems(command))
         wrappers, words = _unwrapped(command.words)
-        if "sudo" in wrappers and not script_control.is_named(" ".join(words)):
-            privileged.append(f"{place} runs sudo {_shown(words)}".rstrip())
+        if "sudo" in wrappers:
+            self._add_privileged(words, f"{place} runs sudo {_shown(words)}".rstrip())
+        # A passive command adds nothing to `active`, unless it writes to a file that is no log.
         if words and words[0] in self._functions:
             is_passive = True  # the statements of its body count instead
         elif not words or _is_reader(words):
             is_passive = _only_looks(wrappers, words)
-        elif _is_privileged(words):
-            if not script_control.is_named(" ".join(words)):  # `script_review` reports those
-                privileged.append(f"{place} runs {_shown(words)}")
+        elif _is_privileged(words):  # after the readers, because `systemctl status` is both
+            self._add_privileged(words, f"{place} runs {_shown(words)}")
             is_passive = _only_looks(wrappers, words)
-        else:
+        else:  # a script that was read counts through its own statements
             is_passive = self._call(source, at, wrappers, words, variables)
         writes_only_logs = all(map(_LOG.search, command.outputs))
         if not (is_passive and writes_only_logs):
             self.found.active.append((source, at))
+
+    def _add_privileged(self, words: Sequence[str], clause: str) -> None:
+        """Record a privileged command, unless it names keepalived: `script_review` reports that."""
+        if not script_control.is_named(" ".join(words)):
+            self.found.privileged.append(clause)
 
     def _call(
         self,
@@ -231,7 +240,7 @@ class _Reader:
                 return self.read(path, read_text(path), variables)
             except ImportRefused:  # a binary
                 found.unknown.append(program)
-        elif caller.path is None:  # the configured command itself names the program
+        elif caller.path is None:  # a command line names it: the configured one, or an `sh -c`
             found.unread.append(program)
         else:
             found.unknown.append(program if _PROGRAM.fullmatch(program) else caller.path)
@@ -284,16 +293,15 @@ def _assign(statement: Statement, first: SimpleCommand, variables: dict[str, str
 
 def _unwrapped(words: Sequence[str]) -> tuple[list[str], Sequence[str]]:
     """Split a command into the names of the programs that only run another, and the rest."""
-    wrappers = []
-    at = 0
-    for at, word in enumerate([*words, ""]):  # "" ends the loop if all words are wrappers
-        if shell.inline_script(words[at : at + 3]) is not None:
-            break
+    wrappers: list[str] = []
+    for at, word in enumerate(words):
+        if shell.inline_script(words[at : at + 3]) is not None:  # `sh -c SCRIPT` remains whole
+            return wrappers, words[at:]
         if _WRAPPERS.fullmatch(name := os.path.basename(word)):
             wrappers.append(name)
         elif not (wrappers and _WRAPPER_OPTION.fullmatch(word)):
-            break
-    return wrappers, words[at:]
+            return wrappers, words[at:]
+    return wrappers, ()
 
 
 def _is_service(words: Sequence[str]) -> bool:
@@ -356,7 +364,11 @@ def _access(program: str, path: str) -> int:
 
 
 def _locate(caller: Source, program: str) -> str | None:
-    """Return the probable path of a program; in a script, none for those of the distribution."""
+    """Return the probable path of a program, or None.
+
+    A bare name in a script is searched for only beside that script and in /usr/local, so the
+    programs of the distribution are not read.
+    """
     if os.path.isabs(program) or "\0" in program:
         return program
     if caller.path is None:

@@ -3,7 +3,7 @@
 flip sees only the exit status of a check. A check that stops keepalived must therefore also exit
 with a status other than 0, and that status must reach flip through every subshell and calling
 script. No script may start keepalived. The import and the cutover refuse scripts that break these
-rules.
+rules. `script_status` follows the status.
 
 A *mention* is a statement that stops, starts or tests keepalived. It has a *guard* if `GUARD`
 precedes it, which makes the script exit there under flip only. `at` is the position of a statement
@@ -15,10 +15,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import pairwise
-from typing import NamedTuple
 
-from flip.importer import script_control, shell
+from flip.importer import script_control, script_status, shell
 from flip.importer.model import ReportNote
 from flip.importer.script_effects import Effects, Source, effects
 from flip.importer.shell import Compound, SimpleCommand, Statement
@@ -42,20 +40,14 @@ _UNJUDGED = ReportNote(
     f" this before the command: {GUARD} 1",
 )
 
-_NEAR = 20  # statements within which an exit belongs to a command
 _LONGEST_FUNCTION = 100  # statements that are searched for the use of an argument
 # A function's use of its arguments: $1, ${2}, $@ or $*.
 _PARAMETER = re.compile(r"\$\{?[1-9@*]")
 # Other ways to give a variable a value: `for NAME in`, `read NAME`, and `NAME =` outside a shell.
 _BINDING = re.compile(r"^for (\w+) in |(?<![\w-])read (?:-\w+ )*(\w+)|^(\w+) =")
-# `exit 1` or Python's `exit(1)`; the group is the status.
-_EXIT = r"exit[ (]+(-?[0-9]{1,18})"
-_EXITS = re.compile(rf"(?:sys\.)?{_EXIT}")
-_KEEPS_STATUS = re.compile(r"exit(?: \$\?)?")
-# `GUARD` with its status, or its equivalent in a different language.
-_GUARDED = re.compile(rf"FLIP_NODE.*{_EXIT}")
-# The start of a statement after which the next one does not run.
-_JUMPS = re.compile(r"(?:sys\.)?exit|return|break|continue|exec")
+# `GUARD` with its status, or its equivalent in a different language. The sense of the test is not
+# examined.
+_GUARDED = re.compile(rf"FLIP_NODE.*{script_status.EXIT}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +87,7 @@ class Mention:
         source = self.source
         statement = self.statement
         place = self.place
-        if source.path is None:
+        if source.path is None:  # the command is in keepalived.conf, which keepalived still needs
             weight = ", and remove its weight" if status else ""
             return f"Replace that with 'exit {status}' in a copy of the file{weight}"
         if not source.is_shell:
@@ -106,8 +98,10 @@ class Mention:
         new = f"{{ {GUARD} {status}; {self.text}; }}"
         statements = source.statements
         previous = statements[-2] if len(statements) > 1 else statement
+        # A script that ends in `[ -z "$pid" ] && pkill keepalived` has the status of the test while
+        # the service is healthy, which is a failure.
         if statement is statements[-1] and previous.end == "&&":
-            new += "; exit 0"  # or it would fail while the service is healthy
+            new += "; exit 0"
         return f"On every node, replace that command at {place} with: {new}"
 
 
@@ -126,36 +120,36 @@ def mentions(found: Effects) -> Iterator[Mention]:
                 variables.add(variable)
             if verb := _verb(commands, variables, functions, is_shell=source.is_shell):
                 guard = guard_status(code, at)
-                yield Mention(source, at, verb, guard, fails=_fails(code[at : at + _NEAR]))
+                yield Mention(source, at, verb, guard, fails=script_status.fails_after(code, at))
 
 
 def _bound_to_keepalived(
     statement: Statement, commands: Sequence[SimpleCommand], variables: set[str]
 ) -> str | None:
-    """Return the variable to which a statement gives a value that concerns keepalived, if any."""
+    """Return the variable to which a statement gives a value that concerns keepalived, if any.
+
+    That is PID in `PID=$(pidof keepalived)`, and UNIT in `UNIT=keepalived`.
+    """
     text = statement.text
     binding = shell.ASSIGNMENT.match(text) or _BINDING.search(text)
     if binding is None:
         return None
     sources_of_value = [*commands]
     has_substitution = "$(" in text or "`" in text
-    if not has_substitution:  # `commands` omits the words of an assignment
+    if not has_substitution:  # `commands` omits assignments, so examine their words as a command
         sources_of_value.append(SimpleCommand(tuple(text.split())))
     if not script_control.concerns(sources_of_value, variables):
         return None
+    # In both patterns, the first group that took part in the match is the variable.
     return next(name for name in binding.groups() if name)
 
 
 def guard_status(code: Sequence[Statement], at: int) -> int | None:
     """Return the status with which a script exits under flip just before a statement, or None."""
-    before = [statement.text for statement in code[max(at - _NEAR, 0) : at] if statement.text]
+    nearby = code[max(at - script_status.NEAR, 0) : at]
+    texts = [statement.text for statement in nearby if statement.text]  # not a lone `then` or `fi`
     # A guard is two statements: the test of FLIP_NODE, and the exit.
-    return _status(_GUARDED.search(" ".join(before[-2:])))
-
-
-def _status(exit: re.Match[str] | None) -> int | None:
-    """Return the status that the parent sees after an `exit` with a number."""
-    return int(exit[1]) % 256 if exit else None
+    return script_status.status(_GUARDED.search(" ".join(texts[-2:])))
 
 
 def _verb(
@@ -163,28 +157,46 @@ def _verb(
     variables: set[str],
     functions: Mapping[str, Sequence[Sequence[SimpleCommand]]],
     *,
-    is_shell: bool = True,
+    is_shell: bool,
 ) -> str | None:
-    """Return what a pipeline does to keepalived. A function is followed with its arguments.
+    """Return what a pipeline does to keepalived, by itself or through the functions that it calls.
 
-    :param functions: the result of `_with_parameters` for each. Calls are followed one level deep.
+    :param functions: for each function, the pipelines of its body that use its arguments.
     """
     programs = [command for command in commands if command.name not in functions]
-    calls = [command for command in commands if command.name in functions]
-    verbs = []
-    if script_control.concerns(programs, variables):
-        verbs.append(script_control.verb(programs, is_shell=is_shell))
-    for call in calls:
-        for pipeline in functions[call.name]:
-            verb = _verb([_called(command, call) for command in pipeline], variables, functions={})
-            # If the arguments make no difference, the pipeline is a mention itself.
-            if verb and verb != _verb(pipeline, variables, functions={}):
-                verbs.append(verb)
+    verbs = [_direct_verb(programs, variables, is_shell=is_shell)]
+    for command in commands:
+        if command.name in functions:
+            verbs += _verbs_of_call(command, functions[command.name], variables)
     # Any verb that controls keepalived outranks "tests".
     for verb in verbs:
         if verb and verb != "tests":
             return verb
     return "tests" if "tests" in verbs else None
+
+
+def _direct_verb(
+    commands: Sequence[SimpleCommand], variables: set[str], *, is_shell: bool = True
+) -> str | None:
+    """Return what a pipeline does to keepalived, without following calls of functions."""
+    if not script_control.concerns(commands, variables):
+        return None
+    return script_control.verb(commands, is_shell=is_shell)
+
+
+def _verbs_of_call(
+    call: SimpleCommand, body: Sequence[Sequence[SimpleCommand]], variables: set[str]
+) -> Iterator[str]:
+    """Yield what a function does to keepalived because of the arguments of a call.
+
+    After `unit() { systemctl $1 keepalived; }`, the call `unit stop` "stops".
+    """
+    for pipeline in body:
+        with_arguments = [_called(command, call) for command in pipeline]
+        verb = _direct_verb(with_arguments, variables)
+        # If the arguments make no difference, the mention is the pipeline, not the call.
+        if verb and verb != _direct_verb(pipeline, variables):
+            yield verb
 
 
 def _with_parameters(source: Source, body: Compound) -> list[list[SimpleCommand]]:
@@ -204,111 +216,6 @@ def _called(command: SimpleCommand, call: SimpleCommand) -> SimpleCommand:
     for word in command.words:
         words += call.words[1:] if word in ("$@", "$*") else [shell.expanded(word, arguments)]
     return SimpleCommand(tuple(words))
-
-
-def _fails(code: Sequence[Statement]) -> bool:
-    """Return whether the first statement always leads to an `exit` with a status other than 0."""
-    for last, following in pairwise(code):
-        is_unconditional = last.end == ";" and {*following.keywords} <= {"fi"}
-        if not is_unconditional:
-            return False
-        if _JUMPS.match(following.text):
-            return bool(_status(_EXITS.match(following.text)))
-    return False
-
-
-def _passes_on(code: Sequence[Statement], at: int, keywords: tuple[str, ...]) -> bool:
-    """Return whether the script, or the subshell, fails if the statement at a position does.
-
-    :param keywords: those in front of the statement, or of the subshell that it ends.
-    """
-    statement = code[at]
-    rest = code[at + 1 : at + _NEAR]
-    if statement.text.startswith("exec ") or _fails([statement, *rest]):
-        return True
-    if statement.is_piped:
-        return False
-    if statement.end == "||" or keywords[-2:] == ("if", "!"):
-        return _handler_fails(statement, rest)
-    return _status_is_last(statement, rest)
-
-
-def _handler_fails(statement: Statement, handler: Sequence[Statement]) -> bool:
-    """Return whether the statements after `STATEMENT ||` or `if ! STATEMENT` exit with failure."""
-    if not handler:
-        return False
-    first = handler[0].text
-    if statement.end == "||" and _KEEPS_STATUS.fullmatch(first):
-        return True
-    return bool(_status(_EXITS.match(first))) or _fails(handler)
-
-
-def _status_is_last(statement: Statement, rest: Sequence[Statement]) -> bool:
-    """Return whether the script or subshell ends with the status of a statement."""
-    code = [statement, *rest]
-    for last, following in pairwise(code):
-        only_closes_blocks = {*following.keywords} <= {"fi", "esac", "}"}
-        if last.end not in (";", ";;") or not only_closes_blocks:
-            return following.keywords == (")",)
-        if following.text:
-            return _KEEPS_STATUS.fullmatch(following.text) is not None
-    return code[-1].end != "&"
-
-
-def _ignoring_statements(
-    source: Source, at: int, seen: set[Source | Compound]
-) -> Iterator[tuple[Source, int]]:
-    """Yield the subshells and calls around a statement at which the status of its exit is lost.
-
-    :param seen: the scripts and compound commands whose surroundings have been examined.
-    """
-    pending = [(source, source.around[at] if source.is_shell else None)]
-    while pending:
-        source, compound = pending.pop()
-        scope = compound or source
-        if scope in seen:
-            continue
-        seen.add(scope)
-        for way_out in _ways_out(source, compound):
-            if way_out.passes_status:
-                pending.append((way_out.source, way_out.around))
-            else:
-                yield way_out.source, way_out.at
-
-
-class _WayOut(NamedTuple):
-    """A statement that an `exit` reaches next: a call, or the end of a compound command.
-
-    :ivar passes_status: whether the failure continues outwards from there.
-    :ivar around: the compound command around that statement; None for the whole script.
-    """
-
-    source: Source
-    at: int
-    passes_status: bool
-    around: Compound | None
-
-
-def _ways_out(source: Source, compound: Compound | None) -> Iterator[_WayOut]:
-    """Yield the ways in which an `exit` leaves a compound command, or the script if None."""
-    code = source.statements
-    if compound is None:
-        for caller, call in source.callers:
-            keywords = caller.statements[call].keywords
-            passes = not caller.is_shell or _passes_on(caller.statements, call, keywords)
-            yield _WayOut(caller, call, passes, caller.around[call])
-    elif compound.function:
-        for call, commands in enumerate(source.commands):
-            if any(command.name == compound.function for command in commands):
-                yield _WayOut(source, call, not _forks(code[call]), source.around[call])
-    else:
-        end = compound.end or compound.start
-        passes = not compound.forks or _passes_on(code, end, compound.keywords)
-        yield _WayOut(source, end, passes, compound.parent)
-
-
-def _forks(statement: Statement) -> bool:
-    return statement.is_piped or statement.end == "&"
 
 
 def causes_failover(found: Effects) -> bool:
@@ -350,12 +257,14 @@ def remarks(found: Effects, *, notifies: bool) -> Iterator[ReportNote]:
             yield _note(_TESTS, mention.source, mention.at)
         elif mention.verb == "stops" and notifies:
             yield _note(_STOPS, mention.source, mention.at)
-    for source, at in found.active:
+    for source, at in found.active:  # the statements that may change something
         if (source, at) in judged or guard_status(source.statements, at) is not None:
             continue
         if not notifies:
+            # A script in a different language is reported as a whole, at its first statement.
             yield _note(_UNJUDGED, source, at if source.is_shell else 0)
-        elif script_control.may_concern(source.commands[at]):  # it is meant to change other things
+        elif script_control.may_concern(source.commands[at]):
+            # Notify scripts are meant to change things, so only those about keepalived are noted.
             yield _note(_MAY_CONTROL, source, at)
 
 
@@ -373,26 +282,49 @@ def _unwanted_start(mention: Mention) -> Obstacle:
 
 
 def _obstacles(mention: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
-    """Yield what must change so that a mention in a check has the right effect under flip."""
+    """Yield what must change so that a mention in a check has the right effect under flip.
+
+    A guard keeps the statement from running under flip. Only a stop may run there without one,
+    because a restart would also start keepalived::
+
+        verb       acceptable if
+        tests      always
+        starts     it has a guard, with any status
+        restarts   it has a guard that fails, and that status reaches flip
+        stops      it has a guard that fails or the script fails after it, and that reaches flip
+    """
+    has_guard = mention.guard is not None
+    guard_fails = has_guard and mention.guard != 0
+    match mention.verb:
+        case "starts" if not has_guard:
+            yield _unwanted_start(mention)
+        case "restarts" if guard_fails:
+            yield from _lost_statuses(mention, seen)
+        case "stops" if guard_fails or mention.fails:
+            yield from _lost_statuses(mention, seen)
+        case "stops" | "restarts":
+            yield _missing_failure(mention)
+
+
+def _failover_rule(mention: Mention) -> str:
     subject = f"{mention.place} {mention.verb} keepalived ({mention.text})"
-    rule = f"{subject}, but flip fails over only if the script exits with a status other than 0"
-    if mention.verb == "starts" and mention.guard is None:
-        yield _unwanted_start(mention)
-    elif mention.verb not in ("stops", "restarts"):
-        return
-    elif mention.guard or (mention.fails and mention.verb == "stops"):
-        # The script fails here (a guard of 0 does not count); that status must also reach flip.
-        for source, at in _ignoring_statements(mention.source, mention.at, seen):
-            statement = source.statements[at]
-            first_step = "remove the pipe or & and " if _forks(statement) else ""
-            yield Obstacle(
-                source.location(statement),
-                f"{rule}, and {source.place(statement)} ignores that status. On every node,"
-                f" {first_step}follow the command or subshell there"
-                " directly with: || exit 1",
-            )
-    else:
-        problem = (
-            f"{rule}, and it must exit with 0 while the service is healthy. {mention.remedy(1)}"
+    return f"{subject}, but flip fails over only if the script exits with a status other than 0"
+
+
+def _missing_failure(mention: Mention) -> Obstacle:
+    rule = _failover_rule(mention)
+    problem = f"{rule}, and it must exit with 0 while the service is healthy. {mention.remedy(1)}"
+    return Obstacle(mention.source.location(mention.statement), problem)
+
+
+def _lost_statuses(mention: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
+    """Yield an obstacle for each subshell or call that hides the failure at a mention from flip."""
+    for source, at in script_status.ignoring_statements(mention.source, mention.at, seen):
+        statement = source.statements[at]
+        first_step = "remove the pipe or & and " if script_status.forks(statement) else ""
+        yield Obstacle(
+            source.location(statement),
+            f"{_failover_rule(mention)}, and {source.place(statement)} ignores that status. On"
+            f" every node, {first_step}follow the command or subshell there directly with:"
+            " || exit 1",
         )
-        yield Obstacle(mention.source.location(mention.statement), problem)

@@ -42,20 +42,27 @@ class IncludeFinder:
     """Resolves the patterns of one main file and of the files that it includes.
 
     A main file outside /etc/keepalived is a copy, and its directory stands for /etc/keepalived.
-    This host's own /etc/keepalived is then never read, because it describes another node.
+    Patterns that begin with /etc/keepalived/ are then resolved in the copy, because this host's own
+    directory describes another node.
     """
 
     def __init__(self, main: str) -> None:
         self._directory = os.path.dirname(main)
         self._entries = 0
         # keepalived refuses an executable main file, so such a copy has lost its permissions.
+        # Its executable includes are then read, although keepalived skips executable files.
         self._trust_modes = not _mode(main) & _EXECUTABLE
 
     def directory_on_host(self, file: str) -> str:
-        """Return the directory that holds `file` on the host where keepalived runs."""
+        """Return the directory that holds `file` on the host where keepalived runs.
+
+        For the copy /tmp/a/keepalived.conf, /tmp/a/conf.d/web.conf is in /etc/keepalived/conf.d.
+        """
         directory = os.path.abspath(os.path.dirname(file))
         main = os.path.abspath(self._directory)
-        if _IN_HOME.match(f"{main}/") or not _is_within(directory, main):
+        is_copy = not _IN_HOME.match(f"{main}/")
+        is_part_of_copy = is_copy and _is_within(directory, main)
+        if not is_part_of_copy:
             return directory
         return os.path.normpath(os.path.join(HOME, os.path.relpath(directory, main)))
 
@@ -86,7 +93,7 @@ class IncludeFinder:
         return Inclusion(tuple(files), tuple(skipped), tuple(missing))
 
     def _alternatives(self, pattern: str, location: Location) -> list[str]:
-        """Expand the braces of a pattern, and return the results in order, without repetitions."""
+        """Expand braces, innermost first, and omit repetitions: a{b,c} is ab, ac."""
         finished = []
         waiting = [pattern]
         while waiting:
@@ -101,10 +108,15 @@ class IncludeFinder:
         return list(dict.fromkeys(finished))
 
     def _anchor(self, pattern: str, location: Location) -> tuple[str, str]:
-        """Split a pattern into a literal directory and a pattern relative to it."""
+        """Split a pattern into a literal directory and a pattern relative to it.
+
+        For the copy /tmp/a/keepalived.conf, /etc/keepalived/*.conf is *.conf in /tmp/a. A relative
+        pattern starts at the file that contains it.
+        """
         if not os.path.isabs(pattern):
             return os.path.dirname(location.file), pattern
         match = _IN_HOME.match(pattern)
+        # A main file outside the directory that the pattern names is a copy from there.
         if match and not _is_within(os.path.abspath(self._directory), match["home"]):
             return self._directory, match["rest"]
         return "/", pattern.lstrip("/")

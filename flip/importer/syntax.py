@@ -93,7 +93,8 @@ def parse(path: str, host: str | None = None) -> KeepalivedFile:
     try:
         directives = _tree(preprocessor)
     except ImportRefused:
-        # Lines with mistakes were left out, which may be what unbalanced the braces.
+        # Lines with mistakes were left out, which may be what unbalanced the braces. If there are
+        # any, they are raised below in place of this error.
         if not preprocessor.obstacles:
             raise
     if preprocessor.obstacles:
@@ -146,9 +147,10 @@ def _tree(preprocessor: Preprocessor) -> tuple[Directive, ...]:
                     location, f"exceeds the limit of {MAX_DIRECTIVES:,} directives; import less"
                 )
             words = tuple(quoted or bare for quoted, bare in _WORD.findall(text))
-            level.append(
-                Directive(location, words, text=text, password_hash=preprocessor.password_hash)
-            )
+            # This is the hash of the line that the preprocessor yielded last. That is the current
+            # line only because the lines are read one at a time, so never collect them first.
+            password_hash = preprocessor.password_hash
+            level.append(Directive(location, words, text=text, password_hash=password_hash))
     if len(levels) > 1:
         owner = levels[-2][-1]
         raise ImportRefused.at(

@@ -36,7 +36,8 @@ _VARIABLE = re.compile(rf"\$\{{?({NAME})")  # $NAME or ${NAME
 # A word such as 10.0.0.x, XXX, <address>, %NAME%, @NAME@ or __NAME__.
 _PLACEHOLDER = re.compile(
     r"(?<![^ \t\"])(?:"  # at the start of the text, or after a blank or quote
-    r"(?=[0-9.]{0,12}[xX])[0-9xX]{1,4}(?:\.[0-9xX]{1,4}){3}|[xX]{3,}"
+    r"(?=[0-9.]{0,12}[xX])[0-9xX]{1,4}(?:\.[0-9xX]{1,4}){3}"  # four dotted parts with an x
+    r"|[xX]{3,}"
     r"|<[A-Za-z][^<>]{0,40}>|%+[A-Z_]+%+|@[A-Za-z]\w*@|__[A-Z][A-Z_]*__"
     r")(?![^ \t\"/])"  # at the end of the text, or before a blank, quote or prefix length
 )
@@ -81,11 +82,16 @@ def refuse_merge_markers(text: str, path: str) -> None:
 def without_passwords(text: str) -> str:
     """Replace the passwords in a line of keepalived.conf, so that no later step can show them.
 
-    Braces outside double quotes are kept, because keepalived reads them as blocks even there.
+    Braces outside double quotes are kept, because keepalived reads them as blocks even there::
+
+        auth_pass s3cret               auth_pass ...
+        { auth_pass "a b" }            { auth_pass ...}
+        auth_pass ab{cd                auth_pass ...{...
+        notify "/bin/x auth_pass y"    unchanged, because this is a script's argument
     """
 
     def masked(match: re.Match[str]) -> str:
-        if match["keyword"] is None:
+        if match["keyword"] is None:  # quoted text or a script's command
             return match[0]
         return f"{match['keyword']} {_PASSWORD_PART.sub('...', match['value']).lstrip()}"
 
@@ -110,8 +116,9 @@ def template_mistakes(text: str) -> Iterator[str]:
         if takes_go_templates and _GO_TEMPLATE.match(tag[0]):
             continue
         may_be_awk_blocks = awk and awk.end() < tag.start() and tag[0].startswith("{{")
-        if not may_be_awk_blocks or _TEMPLATE_VALUE.match(tag[0]):
-            yield f"{tag[0]} is an unfilled template; {_FILL_IN_ADVICE}"
+        if may_be_awk_blocks and not _TEMPLATE_VALUE.match(tag[0]):
+            continue  # as in `awk '{{print $1}}'`
+        yield f"{tag[0]} is an unfilled template; {_FILL_IN_ADVICE}"
 
 
 def line_mistakes(text: str, is_defined: Callable[[str], bool]) -> Iterator[str]:
@@ -142,6 +149,7 @@ def _unfilled_values(text: str, is_defined: Callable[[str], bool]) -> Iterator[s
     without_arguments = _SCRIPT.sub(_program_only, text)
     for statement in _BLOCK_START.split(without_arguments):
         keyword = next(iter(statement.split()), "")
+        # Free text is exempt, except for a ${NAME}, whose braces keepalived reads as a block.
         if _FREE_TEXT.fullmatch(keyword) and "${" not in statement:
             continue
         for name in dict.fromkeys(_VARIABLE.findall(statement)):

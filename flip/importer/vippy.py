@@ -121,6 +121,7 @@ class _Point(NamedTuple):
 
     @classmethod
     def of(cls, vips: Sequence[VippyAddress], interfaces: Mapping[str, str]) -> _Point:
+        """Return the data point of addresses. It names an interface only if all files agree."""
         members = [vip.member for vip in vips]
         return cls(members, interfaces.get(vips[0].ip))
 
@@ -149,8 +150,9 @@ def convert(paths: Sequence[str], options: ImportOptions) -> Conversion:
     interfaces = _interfaces(files)
     conversion.systems = _systems(newest, interfaces)
     for key, setting in _DURATIONS.items():
-        comment = f"vippy's {'' if key in newest.numbers else 'default '}{key}, in milliseconds."
-        if setting == "failback":
+        origin = key if key in newest.numbers else f"default {key}"
+        comment = f"vippy's {origin}, in milliseconds."
+        if setting == "failback":  # a setting of each system; the others are the cluster's
             for system in conversion.systems.values():
                 system.settings[setting] = {"after": _milliseconds(newest, key)}
                 system.comments[(setting,)] = comment
@@ -207,7 +209,8 @@ def _as_address(name: str) -> str:
 def _interfaces(files: Sequence[VippyFile]) -> dict[str, str]:
     """Return the interface of each address for which all files name the same one.
 
-    Each node may use its own, but no file says which node it is for.
+    vippy lets each node name a different interface. A file does not say which node it belongs to,
+    so an address on which the files differ is left out.
     """
     named: dict[str, set[str | None]] = {}
     for file in files:
@@ -224,6 +227,7 @@ def _systems(file: VippyFile, interfaces: Mapping[str, str]) -> dict[str, Import
     spread = []  # the data points of the shard system
     for number, group in enumerate(file.groups, 1):
         preferred = group.preferred if group.preferred in file.nodes else None
+        # The interfaces in this file split the group, even those on which the files differ.
         by_interface: dict[str | None, list[VippyAddress]] = {}
         for vip in group.addresses:
             by_interface.setdefault(vip.interface, []).append(vip)

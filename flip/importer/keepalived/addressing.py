@@ -2,7 +2,17 @@
 
 flip can have a setting in three places: the system's `config`, a server's override, and a data
 point's `config`. `add_addresses`, which `conversion` calls, uses the most general place that gives
-each address on each node the value that it had in keepalived.
+each address on each node the value that it had in keepalived. For the interface of
+the addresses X and Y on the nodes a and b::
+
+    X on a, b    Y on a, b    result
+    eth0, eth0   eth0, eth0   the system has eth0
+    eth0, eth0   eth1, eth1   the system has eth0, and the data point Y has eth1
+    eth0, ens3   eth0, ens3   the server a has eth0, and the server b has ens3
+    eth0, ens3   eth1, eth1   the servers as above, and the data point Y has eth1
+    eth0, ens3   eth1, ens4   no setting: each node finds the interface by its subnet
+
+For the other settings, the last case is refused. `virtual_mac` may never differ between nodes.
 """
 
 from __future__ import annotations
@@ -32,6 +42,7 @@ def add_addresses(ledger: Ledger, plan: SystemPlan, system: ImportedSystem) -> N
             _place(ledger, system, setting, concerned, point_configs)
     data: list[Any] = []
     for ip, config in point_configs.items():
+        # A data point's prefix length is written in its ID, not in its `config`.
         id = f"{ip}/{config.pop('prefix')}" if "prefix" in config else ip
         data.append({"id": id, "config": config} if config else id)
     system.settings["data"] = data
@@ -60,7 +71,8 @@ def _vips(ledger: Ledger, plan: SystemPlan) -> dict[str, dict[str, VirtualAddres
 def _for_labels(vips: dict[str, dict[str, VirtualAddress]]) -> dict[str, dict[str, VirtualAddress]]:
     """Return the IPv4 addresses, which alone can have labels.
 
-    The first address sets the system's label, so those without any come first.
+    The first address sets the system's label, so those without any come first. Their `label` is
+    False and not None, because a data point can override a shared label with false.
     """
     ipv4 = [ip for ip in vips if ":" not in ip]
     ipv4.sort(key=lambda ip: any(address.label for address in vips[ip].values()))
@@ -88,7 +100,10 @@ def _place(
     _set(system, setting, shared)
     for ip, by_node in values.items():
         value = next(iter(by_node.values()))
-        if by_node != shared and ip not in varying and value is not None:
+        # An address in `varying` gets its values from the servers. If `shared` is empty, nothing
+        # covers any address.
+        is_covered = by_node == shared or ip in varying
+        if not is_covered and value is not None:
             point_configs[ip][setting] = value
 
 
@@ -151,6 +166,7 @@ def _is_explicit(value: object) -> bool:
 
 
 def _unwatched(plan: SystemPlan, node: str) -> list[str]:
+    """Return the interfaces of a node's addresses whose failure keepalived ignores."""
     used = {address.interface for address in plan.vips(node)}
     return sorted(used - plan.watched(node))
 
@@ -184,6 +200,7 @@ def _routes(ledger: Ledger, plan: SystemPlan, node: str) -> list[str]:
     routes = [route for instance in instances for route in instance.routes["routes"]]
     for route in routes:
         text = route.text
+        # An assumed node has no file, and copies the routes of the first node that has one.
         if node in plan.assumed and "src" in route.words and route.words["src"] not in vips:
             text = _with_own_source(ledger, plan, node, route)
         if "via" in route.words and "dev" not in route.words:
@@ -233,12 +250,12 @@ class _VipSubnets:
         Two are enough, because the caller only asks whether there is exactly one.
         """
         address = ip_address(ip)
-        return {
-            interface
-            for prefix, networks in self._by_prefix.items()
-            if prefix <= address.max_prefixlen
-            for interface in islice(networks.get(ip_network((ip, prefix), strict=False), ()), 2)
-        }
+        interfaces: set[str] = set()
+        for prefix, networks in self._by_prefix.items():
+            if prefix <= address.max_prefixlen:  # an IPv6 prefix can be too long for IPv4
+                subnet = ip_network((ip, prefix), strict=False)
+                interfaces.update(islice(networks.get(subnet, ()), 2))
+        return interfaces
 
 
 def _device(ledger: Ledger, route: VirtualRoute, subnets: _VipSubnets) -> str:

@@ -61,6 +61,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     nodes = Nodes(ledger, files, routers, options)
     ledger.stop_if_refused()
     # A file with @ lines is read once for each node, so start again if its peers revealed more.
+    # Each round reads it for more nodes, and `_hosts` refuses more than MAX_NODES.
     if files[0].host and len(nodes.addresses) > len(files):
         return _convert(paths, options, len(nodes.addresses))
     conversion = Conversion("keepalived", nodes.addresses)
@@ -70,9 +71,11 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
         conversion.settings["realtime"] = realtime
     plans = _plans(ledger, groups, nodes)
     scripts = ScriptConversion(ledger, options)
+    # `exclusive` concerns units that several systems share, not flip's exclusive systems.
     services = units.exclusive(map(units.service, plans.values()))
     for plan, service in zip(plans.values(), services, strict=True):
-        system, tracked = _system(ledger, plan, lease, service if options.units else None)
+        managed_service = service if options.units else None
+        system, tracked = _system(ledger, plan, lease, managed_service)
         conversion.systems[plan.name] = system
         conversion.programs += scripts.add(plan, system, tracked, service)
     ledger.stop_if_refused()
@@ -191,9 +194,11 @@ def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Elec
 
 
 def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPlan]) -> SystemPlan:
+    """Return the plan of routers that move together. All of them are in the same files."""
     leader = matching.first(routers[0])
     name = unique_name((leader.group or leader).name, taken)
-    instances = {nodes.ids[file]: tuple(router[file] for router in routers) for file in routers[0]}
+    files = routers[0].keys()
+    instances = {nodes.ids[file]: tuple(router[file] for router in routers) for file in files}
     without_file = tuple(id for id in nodes.addresses if id not in nodes.ids.values())
     return SystemPlan(name, instances, without_file, nodes.addresses)
 
@@ -201,7 +206,11 @@ def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPla
 def _system(
     ledger: Ledger, plan: SystemPlan, lease: int, service: Service | None
 ) -> tuple[ImportedSystem, dict[str, health.Tracked]]:
-    """Return a system without its notify scripts, and the trackers of each of its checks."""
+    """Return a system without its notify scripts, and the trackers of each of its checks.
+
+    The trackers are keyed by the name of the check, and then by node. Those that result in no check
+    are omitted.
+    """
     tracked = health.tracked(ledger, plan, service)
     weights = {
         name: by_node
@@ -219,7 +228,7 @@ def _system(
     places = " and ".join(dict.fromkeys(str(cause.location) for cause in plan.causes))
     # A comment is keyed by the path of its setting; () is the system itself.
     system.comments[()] = f"From {plan.causes[0].keyword} at {places}."
-    system.comments["order",] = _order_comment(plan, ranking)
+    system.comments[("order",)] = _order_comment(plan, ranking)
     add_addresses(ledger, plan, system)
     settings["config"]["kernel_lease"] = lease
     if service:
@@ -238,7 +247,9 @@ def _add_units(system: ImportedSystem, service: Service) -> None:
     """Add the units, and make the addresses one group, so that they stay with the units."""
     settings = system.settings
     settings["units"] = [*service.units]
-    system.comments["units",] = "Started before the VIPs. After an edit, run 'flip allow' as root."
+    system.comments[("units",)] = (
+        "Started before the VIPs. After an edit, run 'flip allow' as root."
+    )
     if len(settings["data"]) > 1:
         settings["data"] = [settings["data"]]
 
@@ -248,7 +259,7 @@ def _add_failback(system: ImportedSystem, ranking: Ranking) -> None:
     if failback == "auto":  # the default
         return
     system.settings["failback"] = failback
-    system.comments["failback",] = (
+    system.comments[("failback",)] = (
         "A node that returns stays a standby until 'flip undrain', or until the owner fails."
         if failback == "manual"
         else "From preempt_delay, in milliseconds."
@@ -270,7 +281,7 @@ def _add_checks(
         script_timing.report(ledger, check, tracked[name].values())
     penalized = [check for check in checks.values() if "penalty" in check]
     if penalized:
-        system.comments["check",] = 'A failed check with a "penalty" only demotes the node.'
+        system.comments[("check",)] = 'A failed check with a "penalty" only demotes the node.'
         ledger.difference(
             "short failures",
             'flip moves the addresses as soon as a check with a "penalty" fails. keepalived\'s'
@@ -285,7 +296,7 @@ def _add_checks(
     has_fatal_check = len(penalized) < len(checks)
     if has_fatal_check or _has_partial_faults(plan):
         settings["all_unfit"] = "release"
-        system.comments["all_unfit",] = (
+        system.comments[("all_unfit",)] = (
             'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
         )
 

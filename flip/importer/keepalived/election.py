@@ -62,7 +62,10 @@ class Ranking:
         return [_priority(instance, down) for instance in self._plan.instances[node]]
 
     def priority(self, node: str, failed: Sequence[str] = ()) -> int:
-        """Return the lowest of `priorities`, whose timer a group waits for."""
+        """Return the lowest of `priorities`, whose timer a group waits for.
+
+        In VRRP, a backup with a lower priority waits longer before it becomes master.
+        """
         return min(self.priorities(node, failed))
 
     def _rank(self, node: str) -> tuple[list[int], bytes]:
@@ -73,17 +76,23 @@ class Ranking:
         """Refuse a sync group whose instances prefer different nodes."""
         for ours, theirs in combinations(self._plan.instances.values(), 2):
             pairs = sorted(zip(ours, theirs, strict=True), key=_priority_gap)
-            if _priority_gap(pairs[0]) < 0 < _priority_gap(pairs[-1]):
+            loses_one = _priority_gap(pairs[0]) < 0
+            wins_one = _priority_gap(pairs[-1]) > 0
+            if loses_one and wins_one:  # the message names those two instances of our node
                 our_weakest, _ = pairs[0]
                 our_strongest, _ = pairs[-1]
                 subject = "which node has the higher priority, although they are in one sync group"
                 self._ledger.disagree(our_weakest.directive, our_strongest.directive, subject)
 
     def failback(self) -> Any:
-        """Return the `failback` setting, and predict where it differs from preemption."""
+        """Return the `failback` setting, and predict where it differs from preemption.
+
+        It is "auto" if the preferred node preempts the second at once, "manual" if it never does,
+        and otherwise {"after": MILLISECONDS}.
+        """
         plan = self._plan
         difference = self._ledger.difference
-        delays = self._delays()
+        delays = self._takeover_delays()
         delay = delays[0]  # flip has one setting, which follows the two preferred nodes
         if len({*delays}) > 1:
             difference(
@@ -119,14 +128,14 @@ class Ranking:
         )
         return {"after": round(delay * 1000)}
 
-    def _delays(self) -> list[float | None]:
-        """Return the `_delay` of each pair of nodes, beginning with the two preferred ones.
+    def _takeover_delays(self) -> list[float | None]:
+        """Return the `_takeover_delay` of each pair of nodes, the two preferred ones first.
 
         A single node has no pair, and gets a delay of 0.
         """
-        return [self._delay(*pair) for pair in combinations(self.order, 2)] or [0]
+        return [self._takeover_delay(*pair) for pair in combinations(self.order, 2)] or [0]
 
-    def _delay(self, better: str, worse: str) -> float | None:
+    def _takeover_delay(self, better: str, worse: str) -> float | None:
         """Return the seconds until a node that returns preempts a worse one; None for never."""
         if better in self._with_file and worse in self._with_file:
             ours = self.priorities(better)
@@ -164,7 +173,7 @@ class Ranking:
         pairs = [_Pair.of(self, *pair, cases) for pair in combinations(self._with_file, 2)]
         names = [name for name in names if any(pair.depends_on(name) for pair in pairs)]
         self._report_mismatches(pairs, cases, names)
-        if names and any(self._delay(pair.better, pair.worse) is None for pair in pairs):
+        if names and any(self._takeover_delay(pair.better, pair.worse) is None for pair in pairs):
             self._report(
                 "When a failed check gives the owner the same penalty as a standby, flip prefers"
                 f" the order {', '.join(self.order)}; keepalived leaves the addresses where they"
@@ -188,7 +197,7 @@ class Ranking:
 
         :param checks: those that flip runs.
         """
-        manual = self._delays()[0] is None  # `failback` then returns "manual"
+        manual = self._takeover_delays()[0] is None  # `failback` then returns "manual"
         unexplained = {*self._weights}  # the checks that no example has named yet
         # The examples in which the preferred node is the owner are simpler, so they come first.
         for preferred_owns, case, pair in product((True, False), cases, pairs):
@@ -221,18 +230,22 @@ class Ranking:
 
 
 def _priority(instance: Instance, down: Sequence[Mapping[str, Any]]) -> int:
-    """Return the effective priority of an instance while these checks fail."""
+    """Return the effective priority of an instance while some checks fail.
+
+    :param down: the settings of those checks. A tracker has failed if its `check` equals one.
+    """
     priority = instance.election.priority
     if priority == OWNER:
         return OWNER
     trackers = [*instance.trackers]
-    if instance.group:
+    if instance.group:  # a tracker that both the instance and its group list counts once
         listed = [(tracker.name, tracker.check) for tracker in instance.trackers]
         for tracker in instance.group.trackers:
             if (tracker.name, tracker.check) not in listed:
                 trackers.append(tracker)
     for tracker in trackers:
-        # From the priority of a healthy node, a failure takes the weight, whatever its sign.
+        # With priority 100, weight 20 gives 120 while healthy and 100 after a failure; weight -20
+        # gives 100 and 80. A failure thus always subtracts the absolute weight.
         priority += tracker.bonus
         if tracker.check in down:
             priority -= abs(tracker.weight)
@@ -261,7 +274,7 @@ def _failures(names: Sequence[str]) -> Iterator[Failures]:
 
 @dataclass(frozen=True, slots=True)
 class _Pair:
-    """Two nodes, of which `better` is the owner while both are healthy.
+    """Two nodes, of which `better` comes first in the order.
 
     :ivar leaders: the node with the higher priorities in each case; None if neither has them.
     """
@@ -295,10 +308,15 @@ class _Pair:
         """
         leader = self.leaders[case]
         preempts = leader is not None and self.ranking.preempts(leader)
-        return leader if preempts or owner is None else owner
+        if owner is None or preempts:
+            return leader  # None if the priorities do not decide
+        return owner
 
     def depends_on(self, name: str) -> bool:
-        """Return whether a check can take the addresses from a lasting master in keepalived."""
+        """Return whether a check can take the addresses from a master in keepalived.
+
+        Only the nodes that remain master while all checks pass are considered.
+        """
         all_healthy: Failures = ((), ())
         masters = {self.elected(all_healthy, node) for node in (self.better, self.worse)}
         # Compare the master in each case with that in the same case without this failure.
@@ -317,17 +335,11 @@ class _Pair:
         :param checks: those that flip runs.
         :param manual: whether a node that returns waits for the owner.
         """
-        nodes = (self.better, self.worse)
-        better_penalty, worse_penalty = (
-            self.ranking.penalties(node, [name for name in failed if name in checks])
-            for node, failed in zip(nodes, case, strict=True)
-        )
-        # flip's choice: the lower penalty; on a tie the order, unless failback is manual.
-        stays = manual and owner == self.worse and worse_penalty == better_penalty
-        chosen = self.worse if worse_penalty < better_penalty or stays else self.better
+        chosen = self._flip_owner(case, owner, checks, manual=manual)
         elected = self.elected(case, owner)
         if elected in (chosen, None):
             return None
+        nodes = (self.better, self.worse)
         failures = " and ".join(
             f"{' and '.join(failed)} {'fails' if len(failed) == 1 else 'fail'} on {node}"
             for node, failed in zip(nodes, case, strict=True)
@@ -339,6 +351,23 @@ class _Pair:
             f"If {failures}, flip prefers {chosen} and keepalived {elected}: flip compares only the"
             " penalties, whereas keepalived adds the weights to the priorities."
         )
+
+    def _flip_owner(
+        self, case: Failures, owner: str | None, checks: Sequence[str], *, manual: bool
+    ) -> str:
+        """Return the node that flip chooses after `owner`. `elected` is keepalived's choice."""
+        failed_on_better, failed_on_worse = case
+        better_penalty = self._penalty(self.better, failed_on_better, checks)
+        worse_penalty = self._penalty(self.worse, failed_on_worse, checks)
+        if worse_penalty < better_penalty:
+            return self.worse
+        if worse_penalty == better_penalty and manual and owner == self.worse:
+            return self.worse  # manual failback does not move the addresses for the order alone
+        return self.better
+
+    def _penalty(self, node: str, failed: Sequence[str], checks: Sequence[str]) -> int:
+        """Return a node's penalty for those failed checks that flip runs."""
+        return self.ranking.penalties(node, [name for name in failed if name in checks])
 
 
 def _without(name: str, names: Sequence[str]) -> tuple[str, ...]:

@@ -9,7 +9,8 @@ from flip.importer.keepalived.ledger import Block, Ledger
 from flip.importer.syntax import Directive
 
 _UNUSED = "no instance depends on it"
-# For each keyword: the number of values that it needs, and its outcome until something uses it.
+# For each keyword: the number of values without which it is refused, and why flip does not need it.
+# The report gives that reason unless a later step records the line as converted or unsupported.
 _SETTINGS = {
     "router_id": (0, 'the keys of "servers" name the nodes'),
     "script_user": (1, "only --script-users keeps it"),
@@ -46,17 +47,19 @@ class GlobalDefs:
 
         :param on_node: whether this host is a node, so that its accounts are keepalived's.
         """
-        _report_late_defaults(ledger, top.remaining)
+        _report_late_defaults(ledger, top.remaining)  # before `take` removes the sections
         sections = top.take("global_defs")
         for section in sections:
             ledger.not_needed(section, "see its entries")
         lines = [line for section in sections for line in section.block or ()]
         block = Block(ledger, lines, sections=sections)
-        # After a `script_user` that does not exist, keepalived accepts no other.
-        winners = {"script_user": corrections.unknown_account(lines)} if on_node else {}
+        unknown_account = corrections.unknown_account(lines) if on_node else ""
         self._lines: dict[str, Directive] = {}
         for keyword, (values, reason) in _SETTINGS.items():
-            if setting := block.last(keyword, values=values, preferred=winners.get(keyword, "")):
+            # The last line counts, but after a `script_user` that does not exist, keepalived
+            # accepts no other.
+            preferred = unknown_account if keyword == "script_user" else ""
+            if setting := block.last(keyword, values=values, preferred=preferred):
                 self._lines[keyword] = setting
                 ledger.not_needed(setting, reason)
         priority, line = block.number("vrrp_rt_priority", least=1, most=99)
@@ -82,7 +85,7 @@ class GlobalDefs:
 
 
 def _report_late_defaults(ledger: Ledger, top: Sequence[Directive]) -> None:
-    """Report the defaults that a reload takes from the blocks above them.
+    """Report the defaults that stand below blocks to which a reload then does not apply them.
 
     At its start, keepalived reads `global_defs` in a pass of its own. A reload has only one pass.
     """

@@ -23,8 +23,8 @@ class Script:
 
     :ivar keyword: "script", or one such as "notify_master".
     :ivar group: None for the user's own.
-    :ivar check: the name of its check after an import, which appends "-2" and so on to equal
-        names in one system. None for a notify script.
+    :ivar check: the name that an import gives to its check, without the "-2" that tells equal
+        names in one system apart. None for a notify script.
     """
 
     keyword: str
@@ -55,23 +55,22 @@ def read_installed(path: str, host: str | None = None) -> Installed:
     """Read a file, even one that the import refuses. Scripts that keepalived disables are omitted.
 
     :param host: keepalived's ``--config-id``.
-    :raises ImportRefused: the file is unreadable or malformed.
+    :raises ImportRefused: the file is unreadable or malformed, or has `MAX_OBSTACLES` mistakes.
     """
     parsed = syntax.parse(path, host)
     scripts: list[Script] = []
     watched: set[str] = set()
-    for instance in reading.read(Ledger(), path, host, parsed, on_node=True).instances:
-        owners = (instance, instance.group) if instance.group else (instance,)
-        for owner in owners:
-            scripts += (
-                _script(tracker.command, unique_name(tracker.name, ()))
-                for tracker in owner.trackers
-                if tracker.command
-            )
-            watched |= {
-                unique_name(tracker.name, ()) for tracker in owner.trackers if not tracker.command
-            }
-            scripts += (_script(command, None) for command in owner.commands.values())
+    ignored_findings = Ledger()  # collects the reasons to refuse an import, irrelevant here
+    for instance in reading.read(ignored_findings, path, host, parsed, on_node=True).instances:
+        blocks = (instance, instance.group) if instance.group else (instance,)
+        for block in blocks:
+            for tracker in block.trackers:
+                check = unique_name(tracker.name, taken=())  # only replaces invalid characters
+                if tracker.command:
+                    scripts.append(_script(tracker.command, check))
+                else:  # a process or an interface
+                    watched.add(check)
+            scripts += (_script(command, None) for command in block.commands.values())
     lvs = any(directive.keyword == "virtual_server" for directive in parsed.directives)
     static = (
         directive.keyword

@@ -143,6 +143,7 @@ class Block:
         """
         self._ledger = ledger
         self._remaining = [*(directives or ())]
+        # The directives of each pair of braces, taken or not, for `_refuse_misread_blocks`.
         self._sections = [section.block or () for section in sections] or [self.remaining]
         self._is_file = is_file
         self._known_keywords: list[str] = []  # all that readers have asked for, present or not
@@ -165,7 +166,7 @@ class Block:
 
     def settings(self, *keywords: str, values: int = 1) -> list[Directive]:
         """Take every occurrence of settings that need this many values, in file order."""
-        return [line for line in self.take(*keywords) if self._is_setting(line, values)]
+        return [line for line in self.take(*keywords) if self._accept_setting(line, values)]
 
     def last(
         self, *keywords: str, values: int = 1, first: bool = False, preferred: str = ""
@@ -196,7 +197,10 @@ class Block:
         return self._ledger.number(line, line.words[1], least, most, whole=whole), line
 
     def items(self, *keywords: str) -> Iterator[Directive]:
-        """Take lists such as `track_script`, and yield their entries."""
+        """Take lists such as `track_script`, and yield their entries.
+
+        Nothing is taken until the result is iterated, so do that before `finish`.
+        """
         for listing in self.take(*keywords):
             if listing.block is None:
                 self._ledger.refuse(
@@ -208,7 +212,7 @@ class Block:
             else:
                 self._ledger.converted(listing, "see its entries")
             for entry in listing.block or ():
-                if self._is_setting(entry, values=0, options=_OPTIONS.get(listing.keyword, ())):
+                if self._accept_setting(entry, values=0, options=_OPTIONS.get(listing.keyword, ())):
                     yield entry
 
     def finish(self, vocabulary: Vocabulary) -> None:
@@ -217,10 +221,12 @@ class Block:
         for directive in self._remaining:
             if directive.keyword in vocabulary:
                 self._require_block(directive)
-                if directive.block is not None or self._is_setting(directive, values=0):
-                    self._ledger.skip(directive, *vocabulary[directive.keyword])
+                if directive.block is not None or self._accept_setting(directive, values=0):
+                    outcome, detail = vocabulary[directive.keyword]
+                    self._ledger.skip(directive, outcome, detail)
                 if directive.keyword in DIFFERENCES:
-                    self._ledger.difference(*DIFFERENCES[directive.keyword], directive)
+                    topic, text = DIFFERENCES[directive.keyword]
+                    self._ledger.difference(topic, text, directive)
                 continue
             advice = "keepalived does not know this keyword here and ignores it, as flip does."
             similar = closest(directive.keyword, [*self._known_keywords, *vocabulary])
@@ -240,7 +246,10 @@ class Block:
         """Refuse an unknown block unless keepalived's reading of it equals skipping it.
 
         keepalived ignores only the keyword and the {. The contents count for the surrounding
-        block, which then ends at the }.
+        block, which then ends at the }. With a misspelled `trak_script { }` in an instance,
+        it therefore misreads a `priority` between the braces, and also one below them.
+
+        A keyword is known if a reader has asked for it, so all readers must have run.
         """
         known = {*self._known_keywords}
         for section in self._sections:
@@ -267,7 +276,9 @@ class Block:
                     f" {effect}; check its name and the braces above it, or remove it",
                 )
 
-    def _is_setting(self, directive: Directive, values: int, options: Container[str] = ()) -> bool:
+    def _accept_setting(
+        self, directive: Directive, values: int, options: Container[str] = ()
+    ) -> bool:
         """Return whether a directive has the form of one setting; refuse it if not.
 
         :param values: the least number of values that it needs.

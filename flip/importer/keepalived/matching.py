@@ -67,6 +67,7 @@ class SystemPlan:
 
     def watched(self, node: str) -> set[str]:
         """Return the interfaces of a node's addresses whose failure means FAULT."""
+        # The interfaces in `track_interface` without a weight; other trackers give None.
         fatal = {
             tracker.check.get("link")
             for tracker in self.trackers(node)
@@ -85,35 +86,47 @@ def routers(ledger: Ledger, files: Sequence[NodeFile]) -> list[Router]:
     matched: list[Router] = []
     by_address: dict[str, Router] = {}  # by the keys of `_keys`
     for file in files:
-        # First, each instance joins the router with which it shares an address.
-        unmatched = []
-        for instance in file.instances:
-            keys = _keys(instance)
-            shared = next((key for key in keys if key in by_address), None)
-            if shared is None:
-                unmatched.append({file: instance})
-                by_address |= dict.fromkeys(keys, unmatched[-1])
-            elif twin := by_address[shared].get(file):
-                ledger.refuse(
-                    keys[shared].location,
-                    f"{shared} is also in the instance at {twin.directive.location}; remove one",
-                )
-            else:
-                _add(ledger, by_address[shared], file, instance)
-        # Then, each of the others joins a router whose advertisements it receives, or is a new one.
-        for router in unmatched:
+        for router in _join_by_address(ledger, file, by_address):
             instance = router[file]
-            counterparts = (
-                earlier
-                for earlier in matched
-                if file not in earlier and _is_same(first(earlier), instance)
-            )
-            if counterpart := next(counterparts, None):
+            if counterpart := _advertising_to(instance, file, matched):
+                # The provisional router is dropped, so its addresses must lead to this one.
                 _add(ledger, counterpart, file, instance)
                 by_address |= dict.fromkeys(_keys(instance), counterpart)
             else:
                 matched.append(router)
     return matched
+
+
+def _join_by_address(ledger: Ledger, file: NodeFile, by_address: dict[str, Router]) -> list[Router]:
+    """Add each instance of a file to the router with which it shares an address.
+
+    Return a provisional router for each other instance. These enter `by_address` at once, so that
+    an address in two instances of the file is refused.
+    """
+    provisional: list[Router] = []
+    for instance in file.instances:
+        keys = _keys(instance)
+        shared = next((key for key in keys if key in by_address), None)
+        if shared is None:
+            router = {file: instance}
+            provisional.append(router)
+            by_address |= dict.fromkeys(keys, router)
+        elif twin := by_address[shared].get(file):
+            ledger.refuse(
+                keys[shared].location,
+                f"{shared} is also in the instance at {twin.directive.location}; remove one",
+            )
+        else:
+            _add(ledger, by_address[shared], file, instance)
+    return provisional
+
+
+def _advertising_to(instance: Instance, file: NodeFile, matched: Sequence[Router]) -> Router | None:
+    """Return the first router of other files whose advertisements an instance receives."""
+    for router in matched:
+        if file not in router and _is_same(first(router), instance):
+            return router
+    return None
 
 
 def _keys(instance: Instance) -> dict[str, Directive]:
@@ -179,13 +192,19 @@ def systems(ledger: Ledger, found: Sequence[Router]) -> list[list[Router]]:
     """Group the routers that move together: those of a sync group, and each other one alone."""
     together: dict[object, list[Router]] = {}
     for router in found:
-        together.setdefault(first(router).group or first(router), []).append(router)
+        instance = first(router)
+        # Groups and instances are compared by identity, so equal ones remain separate keys.
+        together.setdefault(instance.group or instance, []).append(router)
     _refuse_different_groups(ledger, together.values())
     return [*together.values()]
 
 
 def _refuse_different_groups(ledger: Ledger, groups: Iterable[Sequence[Router]]) -> None:
-    """Refuse the instances that their node groups differently than the first node does."""
+    """Refuse the instances that their node groups differently than the first node does.
+
+    A node may neither put instances of two systems into one sync group, nor separate or lack some
+    instances of one system.
+    """
     # The system of each sync group or lone instance, identified by the system's first instance.
     system_of: dict[object, Instance] = {}
     for members in groups:
@@ -193,12 +212,13 @@ def _refuse_different_groups(ledger: Ledger, groups: Iterable[Sequence[Router]])
         reference = first(leader)
         for router in members:
             for file, instance in router.items():
-                system = system_of.setdefault(instance.group or instance, reference)
+                earlier_reference = system_of.setdefault(instance.group or instance, reference)
+                joins_two_systems = earlier_reference is not reference
                 # It must be on the same nodes as the first router, and in its group on each.
                 moves_with_leader = router.keys() == leader.keys() and (
                     len(members) == 1 or _share_group(instance, leader[file])
                 )
-                if system is not reference or not moves_with_leader:
+                if joins_two_systems or not moves_with_leader:
                     counterpart = reference if instance is first(router) else first(router)
                     subject = f"the sync group of {quoted(instance.name)}"
                     ledger.disagree(instance.directive, counterpart.directive, subject)

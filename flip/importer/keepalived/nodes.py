@@ -47,12 +47,17 @@ class Nodes:
         self._vips = {
             ip for file in files for instance in file.instances for ip in instance.addresses
         }
-        # Instances on other networks name the same nodes by other addresses. One is enough.
+        # Routers on different networks name the same nodes by different addresses, so the addresses
+        # are taken from one router only.
         router = min(routers, key=self._rank, default={})
         named = (ip for instance in router.values() for ip, _ in self._named(instance))
         self._named_ips = [*dict.fromkeys(named)]  # the node addresses that the files contain
         self._refuse_too_many(len(self._named_ips))
-        self._file_ips = self._own_addresses(router)
+        self._ip_by_file = self._own_addresses(router)
+        self._complete_nodes()
+
+    def _complete_nodes(self) -> None:
+        """Add the nodes that the flags lack, and assign the files unless some are still missing."""
         count = self._count()
         if len(self.addresses) < count:
             self._add_from_files()
@@ -63,8 +68,8 @@ class Nodes:
         else:
             self._assign()
             self._account_for_addresses()
-        if problem := options.witness_problem(max(count, len(self.addresses))):
-            ledger.refuse(None, problem)
+        if problem := self._options.witness_problem(max(count, len(self.addresses))):
+            self._ledger.refuse(None, problem)
 
     def _refuse_too_many(self, count: int) -> None:
         if count > MAX_NODES:
@@ -91,16 +96,16 @@ class Nodes:
 
     def _own_addresses(self, router: Router) -> dict[NodeFile, str]:
         """Return the address of each file's node, as far as the files reveal it."""
-        file_ips: dict[NodeFile, str] = {}
+        ip_by_file: dict[NodeFile, str] = {}
         for file, instance in router.items():
             not_peers = [ip for ip in self._named_ips if ip not in instance.peers]
             source_ip, _line = instance.source or ("", None)
             if source_ip in self._named_ips:
-                file_ips[file] = source_ip
+                ip_by_file[file] = source_ip
             elif instance.peers and len(not_peers) == 1:  # the only node that is not its peer
-                file_ips[file] = not_peers[0]
+                ip_by_file[file] = not_peers[0]
         first: dict[str, NodeFile] = {}
-        for file, ip in file_ips.items():
+        for file, ip in ip_by_file.items():
             earlier = first.setdefault(ip, file)
             if earlier is not file:
                 self._ledger.refuse(
@@ -108,32 +113,40 @@ class Nodes:
                     f"describes the node {ip}, and so does {_source_location(router[earlier])};"
                     " give each node's file once",
                 )
-        return file_ips
+        return ip_by_file
 
     def _count(self) -> int:
         """Return the least number of nodes that the files imply."""
         count = max(2, len(self._files), len(self._named_ips))
-        if len(self._files) > 1 or not self._named_ips or self._file_ips:
+        names_only_peers = len(self._files) == 1 and self._named_ips and not self._ip_by_file
+        if not names_only_peers:
             return count
-        # A single file names only peers, so its own node is one more. It may list that node among
-        # the peers, but only flags for all of them show that.
+        # The file's own node is one more than its peers. A file can also list its own node as a
+        # peer, which is assumed only if every peer has a --node flag.
         flags_name_all_peers = {*self._named_ips} <= {*self.addresses.values()}
         return count if flags_name_all_peers else len(self._named_ips) + 1
 
     def _add_from_files(self) -> None:
         """Add the nodes that no flag names. Their ID is a name in their file, or their address."""
-        names = [file.host or file.router_id for file in self._files]
-        # A name counts only if other files show that it differs between the nodes.
-        ids = {
-            self._file_ips[file]: name
-            for file, name in zip(self._files, names, strict=True)
-            if file in self._file_ips and name and names.count(name) == 1 and len(names) > 1
-        }
+        name_by_ip = self._distinct_names()
         for ip in self._named_ips:
-            if ip not in self.addresses.values():
-                name = ids.get(ip, ip)
-                taken = name in self.addresses or name in self._options.arbiters
-                self.addresses[name if _PLAIN_NAME.fullmatch(name) and not taken else ip] = ip
+            if ip in self.addresses.values():
+                continue
+            name = name_by_ip.get(ip, ip)
+            is_taken = name in self.addresses or name in self._options.arbiters
+            id = name if _PLAIN_NAME.fullmatch(name) and not is_taken else ip
+            self.addresses[id] = ip
+
+    def _distinct_names(self) -> dict[str, str]:
+        """Return the `@ID` or `router_id` of each file that alone has it, by its node's address."""
+        names = [file.host or file.router_id for file in self._files]
+        if len(names) < 2:  # nothing shows that the name differs between the nodes
+            return {}
+        return {
+            self._ip_by_file[file]: name
+            for file, name in zip(self._files, names, strict=True)
+            if file in self._ip_by_file and name and names.count(name) == 1
+        }
 
     def _ask_for_nodes(self, missing: int) -> None:
         known = f"only {', '.join(self.addresses.values())}" if self.addresses else "no node"
@@ -161,7 +174,7 @@ class Nodes:
         by_address = {ip: id for id, ip in self.addresses.items()}
         sources = (instance.source[0] for instance in file.instances if instance.source)
         candidates = [file.host]
-        candidates += (by_address.get(ip) for ip in (self._file_ips.get(file, ""), *sources))
+        candidates += (by_address.get(ip) for ip in (self._ip_by_file.get(file, ""), *sources))
         router_ids = [node_file.router_id for node_file in self._files]
         if router_ids.count(file.router_id) == 1:
             candidates.append(file.router_id)
@@ -175,7 +188,9 @@ class Nodes:
             if file in self.ids:
                 continue
             peers = {ip for instance in file.instances for ip in instance.peers}
-            possible = [id for id in free if self.addresses[id] not in peers] or free
+            possible = [id for id in free if self.addresses[id] not in peers]
+            if not possible:  # the file lists its own node among the peers
+                possible = free
             id = possible[0]
             if len(self._files) == 1 and self._options.here in possible:
                 id = self._options.here
@@ -192,11 +207,11 @@ class Nodes:
             )
 
     def _account_for_addresses(self) -> None:
-        ids = {ip: id for id, ip in self.addresses.items()}
+        id_by_ip = {ip: id for id, ip in self.addresses.items()}
         for instance in (instance for file in self._files for instance in file.instances):
             for ip, line in _source_and_peers(instance):
-                if ip in ids:
-                    self._ledger.converted(line, f"server {ids[ip]}")
+                if ip in id_by_ip:
+                    self._ledger.converted(line, f"server {id_by_ip[ip]}")
                 elif ip in self._vips:
                     self._ledger.unsupported(line, "This is a VIP, so it cannot be a node.")
                 elif ip in self._named_ips:

@@ -1,7 +1,14 @@
 """Converts common check commands to equivalents that need no privileges.
 
 `killall -0 NAME` and its like test for a process by signalling it, which flip's user may not do.
-They become `pgrep`. A shell's `</dev/tcp/HOST/PORT` becomes a `tcp` check.
+They become `pgrep`. A shell's `</dev/tcp/HOST/PORT` becomes a `tcp` check::
+
+    killall -0 nginx                      pgrep -x nginx
+    pkill -0 -f nginx                     pgrep -f [n]ginx
+    sh -c 'kill -0 $(cat /run/web.pid)'   pgrep -F /run/web.pid
+    sh -c '</dev/tcp/localhost/80'        "tcp": "localhost:80"
+
+In the patterns, `*+`, `++` and `(?>...)` never backtrack, which keeps matching fast.
 """
 
 from __future__ import annotations
@@ -33,6 +40,8 @@ _PID_FILE = re.compile(
     r"""((?:/var)?/run/[\w./@-]+)\s*[)`]"?\s*"""
 )
 _KILLALL_OPTIONS = ["signal=", "user=", "quiet", "verbose", "exact", "regexp", "ignore-case"]
+# The start of an argument that is empty, an option, or shell syntax such as 2>/dev/null.
+_NOT_A_NAME = re.compile(r"$|-|[0-9]?[>&|;]")
 _SIGNAL_0 = re.compile(r"(?<!\S)(?:-0|--signal[= ]0)(?!\S)")
 
 
@@ -49,38 +58,63 @@ class Equivalent:
 
 def probe(argv: Sequence[str]) -> Equivalent:
     """Return a check that tests what a command does. `pidof` and `systemctl` need no change."""
-    words = [*argv]
-    if (script := shell.inline_script(argv)) is not None:
-        if tcp := _TCP.fullmatch(script):
-            host, port = tcp.groups()
-            return Equivalent(
-                {"tcp": f"{host}:{port}"},
-                "flip connects by itself. In keepalived, </dev/tcp works only where /bin/sh is"
-                " bash, and elsewhere always fails.",
-            )
-        script = _SILENCED.sub("", script)
-        if (file := _PID_FILE.fullmatch(script)) and not why_closed(file[1], os.R_OK):
-            caveat = "flip runs pgrep -F, so its user must be able to read the PID file."
-            return Equivalent({"run": ["pgrep", "-F", file[1]]}, caveat)
-        if _PLAIN_WORDS.fullmatch(script) and "\n" not in script:
-            words = shlex.split(script) or words
-    convert = {"killall": _killall, "pkill": _pkill}.get(os.path.basename(words[0]))
-    equivalent = convert(words[1:]) if convert else None
-    return equivalent or Equivalent({"run": [*argv]})
+    words: Sequence[str] = argv
+    script = shell.inline_script(argv)  # of `sh -c SCRIPT`
+    if script is not None:
+        command = _SILENCED.sub("", script)
+        if equivalent := _tcp_check(script) or _pid_file_check(command):
+            return equivalent
+        if _PLAIN_WORDS.fullmatch(command) and "\n" not in command:
+            words = shlex.split(command) or argv
+    return _signal_check(words) or Equivalent({"run": [*argv]})
+
+
+def _tcp_check(script: str) -> Equivalent | None:
+    """Convert `</dev/tcp/HOST/PORT`; return None for any other script."""
+    tcp = _TCP.fullmatch(script)
+    if tcp is None:
+        return None
+    host, port = tcp.groups()
+    return Equivalent(
+        {"tcp": f"{host}:{port}"},
+        "flip connects by itself. In keepalived, </dev/tcp works only where /bin/sh is"
+        " bash, and elsewhere always fails.",
+    )
+
+
+def _pid_file_check(command: str) -> Equivalent | None:
+    """Convert `kill -0 $(cat FILE)`; return None for other commands, or an unreadable file."""
+    match = _PID_FILE.fullmatch(command)
+    if match is None:
+        return None
+    path = match[1]
+    if why_closed(path, os.R_OK):  # its mode keeps flip's user out
+        return None
+    caveat = "flip runs pgrep -F, so its user must be able to read the PID file."
+    return Equivalent({"run": ["pgrep", "-F", path]}, caveat)
+
+
+def _signal_check(words: Sequence[str]) -> Equivalent | None:
+    """Convert `killall -0` or `pkill -0`; return None for any other command."""
+    program = os.path.basename(words[0])
+    if program == "killall":
+        return _killall(words[1:])
+    if program == "pkill":
+        return _pkill(words[1:])
+    return None
 
 
 def _killall(arguments: Sequence[str]) -> Equivalent | None:
     """Convert the arguments of `killall -0`; return None for any other use of killall."""
     try:
-        words = ["-s0" if word == "-0" else word for word in arguments]
+        words = ["-s0" if word == "-0" else word for word in arguments]  # a form that getopt knows
         pairs, names = getopt.gnu_getopt(words, "s:u:qverI", _KILLALL_OPTIONS)
     except getopt.GetoptError:
         return None
-    # The first letter identifies each option, whether it is short or long.
+    # The first letter identifies each option, whether it is short or long: -I and --ignore-case
+    # are both "i".
     options = {option.lstrip("-")[0].lower(): value for option, value in pairs}
-    # Leave the command as it is if a name is empty, an option, or not ASCII. Shell syntax among the
-    # names makes killall fail; the report says so.
-    unusual = any(not name.isascii() or re.match(r"$|-|[0-9]?[>&|;]", name) for name in names)
+    unusual = any(not name.isascii() or _NOT_A_NAME.match(name) for name in names)
     if options.get("s") != "0" or not names or unusual:
         return None
     return _pgrep_all(names, options)

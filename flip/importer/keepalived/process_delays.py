@@ -2,6 +2,15 @@
 
 keepalived starts `terminate_delay` when a process exits, and `fork_delay` only when a matching
 process forks. The first process that matches does so by an exec, and therefore counts at once.
+
+`quorum` is the number of matching processes that must run, and is unrelated to flip's quorum. A
+*forbidden* process is one that must not run. A delay becomes a number of polls::
+
+    delay             process                       setting
+    terminate_delay   required                      fall: its exit makes the check fail
+    terminate_delay   forbidden                     rise: its exit makes the check pass
+    fork_delay        required, `quorum` above 1    rise: a fork makes the check pass
+    fork_delay        any other                     none
 """
 
 from __future__ import annotations
@@ -36,7 +45,7 @@ def read(
             ' "failback": {"after": ...}.',
             line,
         )
-    # In seconds: long enough that the longest delay needs at most MOST_POLLS polls.
+    # In seconds. MOST_POLLS polls span MOST_POLLS - 1 intervals, which must cover each delay.
     interval = max((math.ceil(delay / (MOST_POLLS - 1)) for delay, _ in delays.values()), default=1)
     timing = {"interval": interval * 1000, "timeout": POLL_TIMEOUT, "rise": 1, "fall": 1}
     for keyword, (delay, line) in delays.items():
@@ -54,7 +63,10 @@ def read(
 
 
 def _take(ledger: Ledger, block: Block) -> dict[str, tuple[float, Directive]]:
-    """Return the seconds and the line of each delay. `delay` sets both, and the last line wins."""
+    """Return the seconds and the line of each delay. `delay` sets both.
+
+    The last line with a value above 0 counts.
+    """
     both = ("fork_delay", "terminate_delay")
     delays = {}
     for line in block.settings("delay", *both):
@@ -68,7 +80,7 @@ def _take(ledger: Ledger, block: Block) -> dict[str, tuple[float, Directive]]:
 
 
 def _has_quorum(block: Block) -> bool:
-    """Return whether more than one process must run."""
+    """Return whether more than one process must run. This leaves `quorum` in the block."""
     lines = [line for line in block.remaining if line.keyword == "quorum"]
     if not lines:
         return False

@@ -46,7 +46,7 @@ class InstanceLink:
     """Where an instance puts its addresses.
 
     :ivar router: the `virtual_router_id`.
-    :ivar macvlan: the name of keepalived's interface for `mac`, if the instance has `use_vmac`.
+    :ivar macvlan: the name of the interface that keepalived creates for `use_vmac`, or None.
     :ivar mac: the virtual MAC address, if `use_vmac` sets one.
     :ivar everywhere: whether the instance has `use_vmac_addr`.
     """
@@ -59,7 +59,7 @@ class InstanceLink:
     ip_version: int = 4
 
     def real(self, name: str) -> str:
-        """Return the interface that remains of `name` when keepalived is gone."""
+        """Return the interface below the macvlan if `name` is the macvlan, and otherwise `name`."""
         return self.interface if name == self.macvlan else name
 
 
@@ -104,18 +104,11 @@ def _address(ledger: Ledger, entry: Directive, link: InstanceLink) -> VirtualAdd
     ip = ip_address(parsed.packed)
     device = options.pop("dev", None)
     interface = link.real(ledger.interface(entry, device) if device else link.interface)
-    mac = None
     # Each step removes the options that it converts, so that the rest can be reported.
     requests_mac = options.pop("use_vmac", None) is not None and device is not None
     if requests_mac:
         report_virtual_mac(ledger, entry)
-    # The instance's own macvlan gets the addresses of its interface and IP version. The others get
-    # a virtual MAC only through their own `use_vmac`, or through `use_vmac_addr`.
-    is_primary = interface == link.interface and ip.version == link.ip_version
-    if link.macvlan is not None and (is_primary or device == link.macvlan):
-        mac = _virtual_mac(link, link.ip_version)
-    elif requests_mac or (link.everywhere and not is_primary):
-        mac = _virtual_mac(link, ip.version)
+    mac = _mac_for(link, device, interface, ip.version, requests_mac=requests_mac)
     label = _take_label(options, link, interface) if ip.version == 4 else False
     _report_lost_options(ledger, entry, options)
     prefix = None if parsed.prefix == ip.max_prefixlen else parsed.prefix
@@ -128,6 +121,27 @@ def _address(ledger: Ledger, entry: Directive, link: InstanceLink) -> VirtualAdd
         virtual_mac=mac,
         tracked="no_track" not in options,
     )
+
+
+def _mac_for(
+    link: InstanceLink, device: str | None, interface: str, ip_version: int, *, requests_mac: bool
+) -> str | None:
+    """Return the virtual MAC address of a VIP, or None if it has none.
+
+    The instance's own macvlan gets the addresses of its interface and IP version. The others get
+    a virtual MAC only through their own `use_vmac`, or through `use_vmac_addr`.
+
+    :param device: the `dev` of the address as written, which can name the macvlan.
+    :param interface: the real interface of the address.
+    :param requests_mac: whether the address has both `use_vmac` and a `dev`.
+    """
+    is_primary = interface == link.interface and ip_version == link.ip_version
+    if link.macvlan is not None and (is_primary or device == link.macvlan):
+        return _virtual_mac(link, link.ip_version)
+    has_use_vmac_addr = link.everywhere
+    if requests_mac or (has_use_vmac_addr and not is_primary):
+        return _virtual_mac(link, ip_version)
+    return None
 
 
 def _host_address(ledger: Ledger, entry: Directive, text: str) -> HostAddress | None:

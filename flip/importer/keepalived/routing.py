@@ -35,7 +35,7 @@ _DEVICES = ("dev", "iif", "oif")
 class VirtualRoute:
     """A route or rule, in flip's syntax.
 
-    :ivar words: its parsed keywords.
+    :ivar words: the values in `text` by their keyword, such as "to", "via" and "dev".
     """
 
     directive: Directive
@@ -70,6 +70,7 @@ class RouteReader:
                 " instead, or add the rule with the name that 'ip link' shows once flip runs.",
             )
             return None
+        # Each word as keepalived reads it, if it does, and how that differs from the line.
         corrected = [*route_corrections.as_read(setting, entry.words)]
         words = [*self._words(entry, [word for word, _ in corrected if word], setting, link)]
         misread = " and ".join(dict.fromkeys(change for _, change in corrected if change))
@@ -81,11 +82,16 @@ class RouteReader:
             advice = f"keepalived {misread}, so flip has: {text}. Correct that if it is wrong."
             self._ledger.unsupported(entry, advice)
         text += self._implicit_order(setting, words)
+        # If the entry was marked unsupported above, that outcome prevails in the report.
         self._ledger.converted(entry, f'"{setting}"')
         return VirtualRoute(entry, text, READERS[setting](text))
 
     def _implicit_order(self, setting: str, words: Sequence[str]) -> str:
-        """Return the priority or metric to append to an entry that has none, or ""."""
+        """Return the priority or metric to append to an entry that has none, or "".
+
+        Each such rule uses up the next priority. `RULE_WORDS` and `ROUTE_WORDS` resolve synonyms,
+        and `READERS` parse an entry into its values by keyword.
+        """
         text = " ".join(words)
         if setting == "rules" and "priority" not in (RULE_WORDS.get(word, word) for word in words):
             # Among rules of equal priority the first would win, but in keepalived the last does.
@@ -104,7 +110,7 @@ class RouteReader:
         for before, word in pairwise(("", *words)):
             if before in _DEVICES:
                 yield link.real(self._ledger.interface(entry, word))
-            elif before == "protocol":
+            elif before == "protocol":  # this drops the value; the keyword is dropped below
                 self._ledger.difference(
                     "protocol of routes and rules",
                     "flip marks all of its routes and rules with protocol 241. Adapt the filters"
@@ -120,7 +126,8 @@ class RouteReader:
                 )
             elif word not in _ONLY_FOR_KEEPALIVED[setting]:
                 # Linux ignores the host bits, except in an IPv4 route, which it refuses.
-                yield _without_host_bits(word) if setting == "rules" or ":" in word else word
+                keeps_host_bits = setting == "routes" and ":" not in word
+                yield word if keeps_host_bits else _without_host_bits(word)
 
 
 def _why_left_out(setting: str, words: Sequence[str], misread: str) -> str | None:

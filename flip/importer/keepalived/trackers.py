@@ -86,7 +86,7 @@ def read_command(ledger: Ledger, directive: Directive, user: str | None) -> Comm
             ledger.refuse(obstacle.location, obstacle.message)
         return None
     argv = line.argv
-    if line.command.lstrip().startswith("<"):
+    if line.command.lstrip().startswith("<"):  # such as </dev/tcp/HOST/PORT; needs a shell
         argv = (SHELL, "-c", line.command)
     elif line.needs_shell:
         ledger.action(
@@ -203,7 +203,14 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
 def _pattern_end(param_match: Directive | None, *, has_parameters: bool) -> str:
     """Return the regular expression for what may follow the configured command line.
 
-    `param_match partial` allows anything, and `param_match initial` further parameters.
+    With `process nginx -g`, these command lines match::
+
+        param_match          nginx -g   nginx -g x   nginx -gx
+        partial              yes        yes          yes
+        initial              yes        yes          no
+        no mode, or absent   yes        no           no
+
+    Without parameters and without `param_match`, any parameters may follow, as with `initial`.
     """
     mode = param_match.words[-1] if param_match else ""
     if mode == "partial":

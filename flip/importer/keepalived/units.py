@@ -2,6 +2,17 @@
 
 `conversion` calls `service` for each system. The scripts are interpreted, never run, for each of
 keepalived's states. A script that may do anything else stays a notify script.
+
+This `notify` script has the step ("start", "web.service") for MASTER and ("stop", "web.service")
+for every other state, and so becomes the unit web.service::
+
+    case $3 in
+        MASTER) systemctl start web ;;
+        *) logger "now $3"; systemctl stop web ;;
+    esac
+
+Where a function returns steps, an empty list means that the code is harmless and controls no unit.
+None means that it may do something else.
 """
 
 from __future__ import annotations
@@ -45,10 +56,10 @@ class Service:
         """Return whether a check evidently tests only that one of the units runs."""
         program, *arguments = tracker.check.get("run", [""])
         names = {*self.units, *(unit.rpartition(".")[0] for unit in self.units)}
-        named = [word for word in arguments if word[:1] != "-"]
+        operands = [word for word in arguments if not word.startswith("-")]
         if os.path.basename(program) not in ("pgrep", "pidof", "systemctl", "service"):
             return False
-        subjects = {*named} - {"is-active", "status"}
+        subjects = {*operands} - {"is-active", "status"}
         return bool(subjects) and subjects <= names and not tracker.reverse
 
 
@@ -109,15 +120,22 @@ def _steps(argv: Sequence[str]) -> list[Step] | None:
         return direct
     if (script := shell.inline_script(argv)) is not None:
         return _interpret(script, argv[3:])  # sh -c SCRIPT $0 $1 ...
-    by_shell = os.path.basename(argv[0]) in shell.SHELLS and len(argv) > 1
-    if by_shell:
-        argv = argv[1:]
+    if os.path.basename(argv[0]) in shell.SHELLS and len(argv) > 1:
+        return _file_steps(argv[1:], needs_shebang=False)  # sh FILE $1 ...
+    return _file_steps(argv, needs_shebang=True)
+
+
+def _file_steps(argv: Sequence[str], *, needs_shebang: bool) -> list[Step] | None:
+    """Return the steps of the shell script in the file `argv[0]`; None for any other file."""
+    if not os.path.isabs(argv[0]):
+        return None
     try:
-        script = read_text(argv[0]) if os.path.isabs(argv[0]) else ""
+        script = read_text(argv[0])
     except ImportRefused:
         return None
-    is_shell = script and (by_shell or re.match(r"#!.*sh\b", script))
-    return _interpret(_CUTOVER_GUARD.sub("", script), argv) if is_shell else None
+    if not script or (needs_shebang and not re.match(r"#!.*sh\b", script)):
+        return None
+    return _interpret(_CUTOVER_GUARD.sub("", script), argv)
 
 
 def _control(argv: Sequence[str]) -> list[Step] | None:
@@ -180,7 +198,11 @@ class _CaseBranch:
         self._has_matched = False
 
     def follow(self, keywords: Iterable[str], variables: Mapping[str, str]) -> bool:
-        """Apply the keywords in front of a statement; return False if one is not understood."""
+        """Apply the keywords in front of a statement; return False if one is not understood.
+
+        `case $3 in MASTER|FAULT)` arrives as `case`, `$3`, `in` and `MASTER|FAULT)`. A subject that
+        still contains a $ after expansion is unknown, so its patterns are not understood.
+        """
         words = iter(keywords)
         for word in words:
             subject = self._subject
@@ -205,7 +227,7 @@ class _CaseBranch:
 
 def _execute(statement: shell.Statement, variables: dict[str, str]) -> list[Step] | None:
     """Return the steps of a statement, or None if it may do more. Record its assignment."""
-    command, *others = statement.commands()
+    command, *others = statement.commands()  # the others are piped commands and substitutions
     # The only further command that is allowed is date, as in `echo "$(date) MASTER"`.
     if command.outputs or any(inner.name != "date" for inner in others):
         return None
