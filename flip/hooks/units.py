@@ -5,7 +5,7 @@ it is 0 if processes are left over, and not 0 for a unit that does not exist.
 
 Functions that return `Steps` are generators that run no command themselves: `status, output = yield
 "start", "--", name` asks the caller to run that systemctl command. `run` does so on this host, and
-the simulator on a simulated one. Only two things are read directly from this host's file system:
+the simulator on a simulated one. They read only two things directly from this host's file system:
 whether systemd runs (`stop`), and the control group of a unit with uncounted tasks (`populated`).
 
 - A *trigger* is a socket, timer, path or target that may start other units at any time.
@@ -32,7 +32,8 @@ LONGEST_POLL = 0.25
 _POLL_GROWTH = 1.5  # the factor from one of those waits to the next
 CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")  # where cgroup v2 may be mounted
 BOOTED = "/run/systemd/system"  # exists if systemd manages this host
-# While its interface exists, `flip cutover` lists the units that stay with this host's VIPs.
+# `flip cutover` creates the interface CUTOVER while it runs, and lists in the file SPARED the units
+# that stay with this host's VIPs.
 CUTOVER = "/sys/class/net/flip-cutover"
 SPARED = "/run/flip-cutover.units"
 UNKNOWN_COUNT = str(2**64 - 1)  # TasksCurrent, if systemd does not count tasks
@@ -124,6 +125,7 @@ class Unit:
     @property
     def awaits_restart(self) -> bool:
         """True if the unit has exited, and systemd has yet to restart it."""
+        # A unit that is really starting has a job. During RestartSec, it has none.
         return self["ActiveState"] == "activating" and not self.busy
 
     @property
@@ -211,12 +213,16 @@ def start(names: list[str]) -> Steps[None]:
 
     Later units are stopped first, because they have been running without that one. So are the
     earlier triggers that could start them again too soon.
+
+    For web.socket, db.service and web.service, of which only db.service is inactive, this stops
+    web.socket and web.service, and then starts all three in order.
     """
     units = yield from states(names)
     first_inactive = next((at for at, unit in enumerate(units) if not unit.active), len(units))
     earlier = units[:first_inactive]
     remaining = units[first_inactive:]
-    running_later = [unit.name for unit in remaining[1:] if not unit.stopped]
+    later = remaining[1:]  # those after the first inactive unit
+    running_later = [unit.name for unit in later if not unit.stopped]
     triggers = [unit for unit in earlier if set(unit.activates).intersection(running_later)]
     yield from _stop_triggers(triggers)
     yield from stop(running_later)
@@ -284,7 +290,7 @@ def _stop_if_running(name: str) -> Steps[None]:
 
 def _stop_unit(name: str) -> Steps[None]:
     """Stop a unit, and raise `HookError` if it or one of its parts still runs."""
-    status, output = yield "stop", "--", name
+    status, output = yield "stop", "--", name  # `run` turns this into `_await_stop`
     running = yield from _first_unstopped(name)
     if running is not None:
         reason = first_line(output) if status else f"{running}; see journalctl -u '{running.name}'"
@@ -301,7 +307,8 @@ def _first_unstopped(name: str) -> Steps[Unit | None]:
 def _await_stop(name: str) -> tuple[int, str]:
     """Do what `systemctl stop` does, but also wait for the parts, and work during a shutdown.
 
-    After a refusal, wait only while a stop is running. A queued job may be waiting for flip's exit.
+    If systemctl has refused the request, wait only while a stop is running, because a job that is
+    merely queued may be waiting for flip's exit.
     """
     (requested,) = show([name])
     names = [name, *requested.parts, ORDERING_TARGET]
@@ -334,7 +341,10 @@ def _overtake_shutdown(units: list[Unit]) -> tuple[int, str] | None:
         queued = unit.busy and not unit.stopping
         if queued and not any(later.stopping for later in show(unit.followers)):
             results.append(systemctl("stop", "--no-block", ALONE, "--", unit.name))
-    return min(results, key=_has_failed, default=None)
+    for result in results:
+        if not _has_failed(result):
+            return result
+    return results[0] if results else None
 
 
 def _has_failed(result: tuple[int, str]) -> bool:
