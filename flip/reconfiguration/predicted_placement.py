@@ -10,6 +10,11 @@ and follows the same steps:
 4. A node that fails to acquire a data point is *quarantined*, and the placement runs again (R3).
 5. A data point is *unserved* if it has no owner, or a *defect* on each of its owners.
 
+A `Proposal` has the active configuration (`before`), the one that the cluster reaches unless a new
+server is started (`settled`), and the one after all servers have joined or left (`final`). A host's
+`Forecast` has an *outlook* for each system: its health after the change, and its *obstacles*, which
+are the reasons why it could not serve some data points.
+
 Eligibility states and `NodeHealth` values are ordered best first, so `<` means "healthier".
 """
 
@@ -126,6 +131,7 @@ def _hook_limit(system: System) -> tuple[float, str]:
     setting = f"a hook_timeout of {system.hook_timeout * 1000:g} ms"
     if not system.exclusive:
         return system.hook_timeout, setting
+    # The lease watchdog sends SIGTERM early, so that its SIGKILL falls within the timeout.
     limit = system.hook_timeout - grace(system.hook_timeout)
     return limit, f"{setting}, which allows {limit:g} s in an exclusive system"
 
@@ -140,8 +146,29 @@ def _run_times(
     }
 
 
+class _QuarantineResult(NamedTuple):
+    """The placement once no further node is quarantined.
+
+    :ivar displaced: the data points, with their holders, that the placements before it move.
+    :ivar presumed: whether a quarantined node has an obstacle that only an earlier failure
+        suggests, and that may have been repaired since.
+    """
+
+    owners: Owners
+    health: Mapping[str, NodeHealth]
+    displaced: set[tuple[str, str]]
+    presumed: bool
+
+
 class _Predictor:
-    """The placement of one system under the new configuration, for any health of its nodes."""
+    """The placement of one system under the new configuration, for any health of its nodes.
+
+    Three methods explain why a data point is not served. Each includes the one before it:
+
+    - `_acquisition_error`: one node cannot acquire it;
+    - `_defect`: one node cannot acquire it, or it would not work there, or its handover times out;
+    - `_outage`: it has no owner without a defect.
+    """
 
     def __init__(self, change: Proposal, forecasts: Mapping[str, Forecast], name: str) -> None:
         self._change = change
@@ -197,35 +224,48 @@ class _Predictor:
         }
 
     def predict(self) -> PredictedPlacement:
-        """Follow the placement until it is stable."""
+        """Follow the placement until it is stable, in the steps that the module describes."""
         if (blocked := self._blocked()) is not None:
             return blocked
         health = self._with_roles(self._final_health())
+
         interim = [*self._interim(health)]
-        transient_moves = {move for owners in interim for move in self._displaced(owners)}
-        certain = self._is_determined(health, moving=bool(transient_moves))
+        interim_moves = {move for owners in interim for move in self._displaced(owners)}
+        is_determined = self._is_determined(health, moving=bool(interim_moves))
+
+        result = self._place_with_quarantines(health)
+        transient_moves = frozenset(interim_moves | result.displaced)
+
+        acquired = self._acquired(result.owners)
+        unserved = self._unserved(result.owners, result.health)
+        if self._candidates(result.health).way is PlacementMode.STAY:
+            # No node is healthy, so a data point stays wherever an interim placement has left it.
+            vacated = self._place(result.health, vacant={datum for datum, _ in transient_moves})
+            unserved = dict(self._stranded([*interim, vacated])) | unserved
+
+        # After a timeout, the quarantine races with the lease watchdog's longer attempts.
+        races_with_watchdog = self._system.exclusive and self._slow and unserved
+        certain = is_determined and not result.presumed and not races_with_watchdog
+        return PredictedPlacement(acquired, transient_moves, certain, unserved)
+
+    def _place_with_quarantines(self, initial: Mapping[str, NodeHealth]) -> _QuarantineResult:
+        """Place the data points, and again after each node that fails to acquire one (R3)."""
+        health = dict(initial)
+        displaced: set[tuple[str, str]] = set()
+        presumed = False
         owners = self._place(health)
         while (id := self._quarantined(owners, health)) is not None:
-            transient_moves.update(self._displaced(owners))
+            displaced.update(self._displaced(owners))
             if any(obstacle.presumed for obstacle in self._outlooks[id].obstacles):
-                certain = False  # the hook that failed may have been repaired
+                presumed = True
             health[id] = health[id]._replace(state=EligibilityState.FAILING)
             owners = self._place(health)
-        acquired = self._acquired(owners)
-        unserved = self._unserved(owners, health)
-        if self._candidates(health).way is PlacementMode.STAY:
-            # No node is healthy, so a data point stays wherever an interim placement has left it.
-            vacated = self._place(health, vacant={datum for datum, _ in transient_moves})
-            unserved = dict(self._stranded([*interim, vacated])) | unserved
-        if self._system.exclusive and self._slow and unserved:
-            # After a timeout, the quarantine races with the lease watchdog's longer attempts.
-            certain = False
-        return PredictedPlacement(acquired, frozenset(transient_moves), certain, unserved)
+        return _QuarantineResult(owners, health, displaced, presumed)
 
     def _acquired(self, owners: Owners) -> Owners:
         """Return a placement without the owners whose acquisition fails."""
         return {
-            datum: tuple(id for id in ids if not self._fails(id, datum))
+            datum: tuple(id for id in ids if not self._acquisition_error(id, datum))
             for datum, ids in owners.items()
         }
 
@@ -256,7 +296,10 @@ class _Predictor:
         vacant = not all(self._kept.values())  # some data point has to be acquired
         changes = [(self._gossiped(id), final) for id, final in health.items()]
         if self._candidates(health).way is PlacementMode.STAY:  # the first to acquire keeps it
-            racing = not self._topology.single_owner or any(old != new for old, new in changes)
+            # Nodes race for a vacant replica, which has no single next owner. They race for any
+            # other vacant data point only while their health changes.
+            health_changes = any(old != new for old, new in changes)
+            racing = not self._topology.single_owner or health_changes
             return moving or (vacant and racing)
         # A node that recovers defers failback only if it sees a peer serving at that moment.
         recovers = any(_recovers(old, new) for old, new in changes)
@@ -371,7 +414,8 @@ class _Predictor:
         def owners(datum: str, kept: tuple[str, ...]) -> Iterator[str]:
             # While no node is healthy, each acquires a vacant data point before it sees a claim.
             acquiring = () if chosen.way is PlacementMode.STAY else replicating
-            holders = (*kept, *(id for id in acquiring if not self._fails(id, datum)))
+            acquired = (id for id in acquiring if not self._acquisition_error(id, datum))
+            holders = (*kept, *acquired)
             for id, node in health.items():
                 peers = {peer: Phase.HELD for peer in holders if peer != id}
                 if id in replicating or keeps_replica(
@@ -384,12 +428,15 @@ class _Predictor:
     def _quarantined(self, owners: Owners, health: Mapping[str, NodeHealth]) -> str | None:
         """Return a node that fails to acquire a data point, and leaves it to a peer (R3)."""
         able = [id for id, node in health.items() if node.state < EligibilityState.FAILING]
-        if len(able) < 2 or not self._topology.single_owner:
+        can_pass_to_peer = len(able) >= 2 and self._topology.single_owner
+        if not can_pass_to_peer:
             return None
-        failing = (id for datum, ids in owners.items() for id in ids if self._fails(id, datum))
+        failing = (
+            id for datum, ids in owners.items() for id in ids if self._acquisition_error(id, datum)
+        )
         return next((id for id in failing if id in able), None)
 
-    def _fails(self, id: str, datum: str) -> str | None:
+    def _acquisition_error(self, id: str, datum: str) -> str | None:
         """Return why a node would have to acquire a data point and could not."""
         if id in self._kept[datum]:
             return None
@@ -410,7 +457,7 @@ class _Predictor:
 
     def _defect(self, id: str, datum: str) -> str | None:
         """Return why a data point would not be served if it were placed on a node."""
-        if reason := self._fails(id, datum) or self._obstacle(id, datum, fails=False):
+        if reason := self._acquisition_error(id, datum) or self._obstacle(id, datum, fails=False):
             return reason
         is_handed_over = id not in self._kept[datum] and self._topology.single_owner
         return self._killed_hook(id, datum) if is_handed_over and self._slow else None

@@ -3,6 +3,15 @@
 Each host forecasts its own situation (`forecast.py`). `predicted_placement.py` applies the
 reconciler's placement to these answers, and this module compares the result with the present
 owners.
+
+A `Proposal` has the active configuration (`before`), the one that the cluster reaches unless a new
+server is started (`settled`), and the one after all servers have joined or left (`final`). A node
+is *staying* if it is present and not shutting down, and *objects* if it has sent objections instead
+of a forecast.
+
+A change can move a resource to a different data point or system, so outages and outcomes are judged
+by resource. `linked_resource` returns a resource's identity, and a *slot* pairs that with its data
+point.
 """
 
 from __future__ import annotations
@@ -153,9 +162,11 @@ def _outages(
         if not unserved:
             continue
         for slot in linked_slots(system):
-            # It is lost altogether, or to this system, although a different one may serve it too.
-            is_loss = slot.resource in ownerless or (slot.resource, name) in served
-            if slot.datum in unserved and is_loss:
+            if slot.datum not in unserved:
+                continue
+            lost_everywhere = slot.resource in ownerless
+            lost_to_this_system = (slot.resource, name) in served  # even if others still serve it
+            if lost_everywhere or lost_to_this_system:
                 grouped.setdefault((name, unserved[slot.datum]), {})[slot.datum] = None
     for (name, reason), data in grouped.items():
         yield f"{name}: no node could serve {few([*data], LISTED)} ({reason})"
@@ -165,15 +176,17 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
     """Yield the resources that are served now or are between two owners, with their systems."""
     for name, system in change.before.systems.items():
         staying = change.staying(change.before, name)
+        # By node: the data points that it claims, but does not serve now.
         dormant = {id: {*forecasts[id].dormant.get(name, ())} for id in staying}
         states = [eligibility_state(change.records.get(id), name) for id in staying]
-        able = any(state < EligibilityState.FAILING for state in states)
-        able = able and not missing_voters(change, system)
+        has_able_node = any(state < EligibilityState.FAILING for state in states)
+        can_acquire = has_able_node and not missing_voters(change, system)
         for slot in linked_slots(system):
             claims = change.held.get((name, slot.datum), {})
             working = {id for id in staying if slot.datum not in dormant[id]}
             held = any(claims.get(id) is Phase.HELD for id in working)
-            about_to_be_held = able and len(working) == len(staying)
+            dormant_nowhere = len(working) == len(staying)
+            about_to_be_held = can_acquire and dormant_nowhere
             if held or about_to_be_held:
                 yield slot.resource, name
 
@@ -189,12 +202,6 @@ def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) 
             f"{name}: the down hook is failing on {id}, so {few(data, LISTED)} may be unserved"
             " until it succeeds; repair it first"
         )
-
-
-def _adopts_unknown_addresses(before: System, after: System) -> bool:
-    """Return whether the provider takes over from a hook whose addresses flip cannot derive."""
-    replaced = after.provider is not None and not sets_addresses(before)
-    return replaced and bool({*before.data} - outdated(before, after))
 
 
 def _warnings(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
@@ -277,6 +284,7 @@ def _fence_warning(change: Proposal, system: System) -> Iterator[str]:
     """Warn if data points must wait out a former lease, which an absent node may still hold."""
     absent = [id for id in change.before.servers if id not in change.present]
     if system.fenced and absent:
+        # A voter keeps a grant slightly longer than the lease, to allow for clock drift.
         wait = max((kept(former.lease) for former in change.before.systems.values()), default=0.0)
         yield (
             f"{system.name}: {few(sorted(system.fenced), LISTED)} is unserved for up to"
@@ -300,6 +308,14 @@ def _adoption_warning(before: System, after: System) -> Iterator[str]:
             f"{after.name}: the provider adopts what is active, and the down hook will not run;"
             " check that the interface and prefix length are those that the hook uses"
         )
+
+
+def _adopts_unknown_addresses(before: System, after: System) -> bool:
+    """Return whether the provider takes over from a hook whose addresses flip cannot derive."""
+    if after.provider is None or sets_addresses(before):
+        return False
+    not_released = {*before.data} - outdated(before, after)
+    return bool(not_released)
 
 
 def _timeout_warning(before: System, after: System) -> Iterator[str]:

@@ -1,4 +1,18 @@
-"""Switches a running node to a different configuration, completely or not at all."""
+"""Switches a running node to a different configuration, completely or not at all.
+
+A *file* is the JSON of the host's configuration file, and a *revision* is a cluster-wide
+configuration that the nodes commit by consensus. A configuration arrives in one of two ways:
+
+- From the file: `read` validates it, `take` resolves it for this host, and `admit` checks the
+  change and activates it. After the first revision, only its node-local settings count.
+- From consensus: `examine`, `foresee` and `timely` answer the review of a proposed revision.
+  `follow` activates a committed one without these checks.
+
+`parse`, `view` and `load` only build a configuration, and activate nothing.
+
+The `fences` of a revision are lease barriers, which hold a resource back until its lease under a
+former name has ended. `unsafe_fences` is unrelated: it concerns the host's watchdog device.
+"""
 
 from __future__ import annotations
 
@@ -120,6 +134,7 @@ class Reload:
         consensus = self._node.parts.consensus
         if consensus is not None and reconciler.holds_outdated:
             # This run has not seen the configuration under which those resources were acquired.
+            # It is the last revision with a different file, or else the base of the next reload.
             former = consensus.state.former
             file = decode(former).file if former else consensus.base
             if file is not None and "cluster" in file:
@@ -166,11 +181,12 @@ class Reload:
         parts = self._node.parts
         revision = self._revision
         lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
-        # Without its journal a node does not know what it held before the start.
-        # It then has to wait until any such lease has expired.
-        aware = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
-        prolongs = parts.lease_server.voter.outgoing(parts.clock.seconds())
-        return aware and not prolongs and not parts.reconciler.holds_outdated
+        # Without its journal a node does not know what it held before the start. It then has to
+        # wait for as long as a voter keeps the grant of such a lease.
+        knows_leases = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
+        # As a voter, it renews these grants of an earlier configuration until they are released.
+        former_grants = parts.lease_server.voter.outgoing(parts.clock.seconds())
+        return knows_leases and not former_grants and not parts.reconciler.holds_outdated
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why this host cannot run a revision."""
@@ -179,10 +195,7 @@ class Reload:
             return ("runs a different file; the first revision needs the same file on all nodes",)
         if not revision.includes(self._id):
             return ()
-        # If the revision moves this node, its own file must not stand in for a wrong address.
-        old = self.shared["servers"].get(self._id, {})
-        new = revision.file["servers"].get(self._id, {})
-        file = self._file if old.get("ip") == new.get("ip") else local(self._file)
+        file = self._file_to_examine(revision)
         # The first revision changes nothing, and the next one may replace a program that is gone.
         load = self._build if founding else self._build_strictly
         reasons: list[str] = []
@@ -196,6 +209,15 @@ class Reload:
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(reasons)
+
+    def _file_to_examine(self, revision: Revision) -> Values:
+        """Return this node's file; only its node-local settings if a revision changes its IP.
+
+        Otherwise the address in the file could stand in for a wrong one in the revision.
+        """
+        old = self.shared["servers"].get(self._id, {})
+        new = revision.file["servers"].get(self._id, {})
+        return self._file if old.get("ip") == new.get("ip") else local(self._file)
 
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
         """Return what this host could not serve under a revision, and the effect on it."""
@@ -339,14 +361,7 @@ class Reload:
         """Check and activate a resolved configuration; see `take`."""
         before = self.loaded.config
         after = loaded.config
-        problems = [*own_obstacles(before, after)]
-        is_local_change = not after.revision and not after.joining  # no consensus has checked it
-        if is_local_change and not restarting:
-            problems = [*obstacles(before, after), *self._blockers(after)]  # includes the above
-            problems += moved_exclusive(before, after)
-        if is_local_change:
-            roster = self._node.parts.membership.roster
-            problems += older_nodes.refusals(roster, self.shared, loaded.shared)
+        problems = self._transition_problems(loaded, restarting)
         witness = after.witness.addresses if after.witness else ()
         same_servers = after.servers.keys() == before.servers.keys()
         if same_servers and (reason := witness_obstacle(self._node.parts, witness, after.quorum)):
@@ -361,6 +376,23 @@ class Reload:
                 str(after.path), tuple(dict.fromkeys(issue.problem for issue in problems))
             )
         return await self._activate(loaded)
+
+    def _transition_problems(self, loaded: ActiveConfig, restarting: bool) -> list[ValidationIssue]:
+        """Return why this node, or the cluster, cannot go from the active configuration to this."""
+        before = self.loaded.config
+        after = loaded.config
+        is_checked_by_consensus = after.revision or after.joining
+        if is_checked_by_consensus:
+            return [*own_obstacles(before, after)]
+        if restarting:
+            problems = [*own_obstacles(before, after)]
+        else:
+            problems = [*obstacles(before, after)]  # these include `own_obstacles`
+            problems += self._blockers(after)
+            problems += moved_exclusive(before, after)
+        roster = self._node.parts.membership.roster
+        problems += older_nodes.refusals(roster, self.shared, loaded.shared)
+        return problems
 
     async def _unsafe_fences(self, after: Config) -> list[ValidationIssue]:
         if not after.fenced_leases:
@@ -404,7 +436,8 @@ class Reload:
             if membership.roster.present(id) and membership.quorum_tracker.reachable.get(id):
                 message = f"{id} is still running; stop it first so that it releases its resources"
                 yield ValidationIssue(("servers",), message)
-        if not counts_otherwise(before, after):
+        changes_voting = counts_otherwise(before, after)  # the quorum, servers or lease voters
+        if not changes_voting:
             return
         third = [id for id in membership.roster.others if self._runs_neither(id, after)]
         if third:
@@ -413,8 +446,10 @@ class Reload:
                 " nodes before you change the servers, the quorum or the voters"
             )
             yield ValidationIssue(("servers",), message)
-        if not any(follows(id, after, membership.roster) for id in membership.roster.others):
-            yield from self._lease_blockers(after)  # unless a peer has already applied the change
+        roster = membership.roster
+        active_on_peer = any(follows(id, after, roster) for id in roster.others)
+        if not active_on_peer:
+            yield from self._lease_blockers(after)
 
     def _lease_blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why the leases or voters of exclusive systems cannot change yet."""
