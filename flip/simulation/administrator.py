@@ -96,8 +96,9 @@ class Administrator:
         if not self._tasks and not self.done and self._may_have_lost_change():
             self._tasks.append(self._recover())
         if self._tasks:
-            finished = next(self._tasks[0], StopIteration) is StopIteration
-            if finished:
+            try:
+                next(self._tasks[0])
+            except StopIteration:  # the task has finished
                 self._tasks.popleft()
 
     def _change(self, method: Method, file: File) -> Task:
@@ -127,11 +128,12 @@ class Administrator:
         result = yield from self._command(machine, lambda node: node.move_command.commit(request))
         if isinstance(result, CannotMove):
             return
-        while (file := (yield from self._ask(_confirmed_file))) is None:
-            pass  # too few nodes responded, so ask again
-        if isinstance(file, dict):  # otherwise it is the command's error
-            self._file = {**file, **local(self._file)}
-            self._fingerprint = fingerprint(file)
+        cluster_wide = None
+        while cluster_wide is None:  # ask again if too few nodes have responded
+            cluster_wide = yield from self._ask(_confirmed_file)
+        if isinstance(cluster_wide, dict):  # otherwise it is the command's error
+            self._file = {**cluster_wide, **local(self._file)}
+            self._fingerprint = fingerprint(cluster_wide)
 
     def _recover(self) -> Task:
         """Repeat the last change, which the cluster has lost."""
@@ -321,7 +323,11 @@ class Administrator:
         return joined and not in_transition and node.config.revision == revision.number
 
     def _may_have_lost_change(self) -> bool:
-        """Return whether running nodes lack the latest file for a reason that consensus allows."""
+        """Return whether running nodes lack the latest file for a reason that consensus allows.
+
+        Consensus keeps a change only if a majority has stored it, and still has its disks. It
+        promises nothing before the first revision, or across a forced reconfiguration.
+        """
         nodes = self._nodes()
         newest = max(nodes, key=lambda node: node.config.revision, default=None)
         if newest is None:

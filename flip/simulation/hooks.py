@@ -114,6 +114,7 @@ class SimulatedHooks:
         # Until the hook succeeds, the last call for each resource counts as incomplete.
         calls = machine.state_calls  # a reboot replaces this dictionary
         calls |= dict.fromkeys(resources, f"an incomplete {call.event}")
+        duration, succeeds = self._state_hook_outcome(call.event, given["members"])
 
         def finished(good: bool) -> None:
             world.note(f"{machine.id}: {call.event} {few(given['members'])}: success {good}")
@@ -123,12 +124,16 @@ class SimulatedHooks:
                 if call.event == "acquire":
                     world.last_acquirer |= dict.fromkeys(resources, machine.id)
 
-        duration = machine.hook_time.draw(self._rng)
-        good = not any((call.event, member) in machine.failing for member in given["members"])
-        if world.now < world.state_hooks_flaky_until:
-            duration = self._rng.expovariate(1 / FLAKY_TIME)
-            good = self._rng.random() > FLAKY
-        return self._spawn(duration, good, finished, killable=True)
+        return self._spawn(duration, succeeds, finished, killable=True)
+
+    def _state_hook_outcome(self, event: str, members: list[str]) -> tuple[float, bool]:
+        """Return a state hook's duration in seconds, and whether it succeeds."""
+        machine = self._machine
+        duration = machine.hook_time.draw(self._rng)  # always drawn: seeded runs depend on it
+        if machine.world.now < machine.world.state_hooks_flaky_until:
+            flaky_duration = self._rng.expovariate(1 / FLAKY_TIME)
+            return flaky_duration, self._rng.random() > FLAKY
+        return duration, not any((event, member) in machine.failing for member in members)
 
     def _run_script(self, call: EventCall) -> Deferred[HookResult]:
         """Run a notify script, whose only effect is a line in the history."""
@@ -140,21 +145,19 @@ class SimulatedHooks:
     def _spawn(
         self,
         duration: float,
-        good: bool,
+        succeeds: bool,
         finished: Callable[[bool], None],
         *,
         killable: bool = False,
     ) -> Deferred[HookResult]:
         """End a hook after `duration`; `finished` is called even if its parent has died.
 
-        :param good: whether it succeeds, unless it is killed first.
+        :param succeeds: its result, unless it is killed first.
         :param killable: cancelling the result kills the hook.
         """
         machine = self._machine
-        canceller = (lambda _: end(False)) if killable else None
-        done: Deferred[HookResult] = Deferred(canceller)
 
-        def end(good: bool = good) -> None:
+        def end(good: bool = succeeds) -> None:
             if machine.running_hooks.pop(end, None) is None:
                 return
             finished(good)
@@ -168,6 +171,8 @@ class SimulatedHooks:
             else:
                 done.errback(HookFailed("(exit status 1)"))
 
+        canceller = (lambda _: end(False)) if killable else None
+        done: Deferred[HookResult] = Deferred(canceller)
         machine.running_hooks[end] = self._reactor
         machine.clock.after(duration, end)
         return done
@@ -272,7 +277,8 @@ def finish(machine: Machine, call: HookCall, good: bool) -> None:
     """Record the end of a hook; a resource counts as served until `down` succeeds."""
     if call.event == "check" and call.hook.units:
         return  # as in `begin`
-    # Only a hook's own service changes here; the units hook has used `systemctl`.
+    # The units hook has changed its units itself, through `systemctl`. Any other hook's service
+    # is the unit with the data point's name, and changes here.
     unit = None if call.hook.units else machine.services.units.get(call.datum)
     if unit is not None and unit.state is _STATE_DURING_HOOK.get(call.event):
         state = UnitState.ACTIVE if call.event == "alive" else UnitState.INACTIVE
@@ -283,6 +289,9 @@ def finish(machine: Machine, call: HookCall, good: bool) -> None:
 
 
 def is_affected(call: HookCall, hooks: Container[tuple[str, str]]) -> bool:
-    """Return whether `hooks` contains the call's event with its data point or group member."""
+    """Return whether `hooks` contains the call's event with its data point or group member.
+
+    :param call: for a single member, because a group runs one hook for each.
+    """
     (member,) = call.members
     return (call.event, call.datum) in hooks or (call.event, member) in hooks

@@ -50,10 +50,12 @@ class Drain(Scoped):
         return config.servers[node].systems
 
     def inject(self, machine: Machine, name: str) -> None:
-        drains_whole_node = self.name is None
+        """Drain one system; a fault that names none calls this for each system of the node."""
+        drains_whole_node = self.name is None  # the system that the fault names
         if drains_whole_node and not machine.drained_node:
             machine.drained_node = True
-            machine.drained.pop(name, None)  # repeat the command, now for the node
+            # Forget any earlier drain of this system, or `_want` would send no new command.
+            machine.drained.pop(name, None)
             machine.drain_acknowledged.pop(name, None)
         self._want(machine, name, drained=True)
 
@@ -93,6 +95,7 @@ def _send_drain(machine: Machine, name: str, drained: bool) -> None:
             del machine.drain_acknowledged[absent_system]
         answer = failback.drain(_WHOLE_NODE if machine.drained_node else (name,))
     else:
+        # The last undrain is for the whole node, so it also ends drains that have spread.
         others_stay_drained = any(machine.drained.values())
         answer = failback.undrain((name,) if others_stay_drained else _WHOLE_NODE)
     answer.addCallback(lambda durable: _acknowledge(machine, name, drained, durable))

@@ -3,6 +3,9 @@
 The kernel removes an address whose lease is not renewed; the address has then "lapsed". A `Point`
 is a pair of a system's name and a data point's ID. The `_verify` methods run from the world's
 agenda, and return False to tell it that they have changed nothing.
+
+The `fail-hook` fault fills `Machine.failing`, and also makes the kernel reject address changes. A
+machine with any entry there therefore counts as one whose kernel may reject requests.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from functools import partial
 
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth, holds
-from flip.simulation.invariants.truth import lease_of as lease_of
+from flip.simulation.invariants.truth import lease_of as lease_of  # a released name here
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point
@@ -37,26 +40,29 @@ class LeaseExpiry(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._stopped: dict[str, float] = {}  # when each daemon stopped, by its machine's clock
-        self._changed: dict[str, float] = {}  # when each process or its configuration last changed
-        self._refused = 0.0  # the last time a kernel may have rejected a request
+        self._stopped_at: dict[str, float] = {}  # for each daemon, by its machine's clock
+        self._changed_at: dict[str, float] = {}  # of each process or its configuration
+        self._refused_at = 0.0  # the last time a kernel may have rejected a request
 
     def reconfigured(self, machine: Machine) -> None:
         """Allow one lease for the renewals to follow the new configuration."""
-        self._changed[machine.id] = self.world.now
+        self._changed_at[machine.id] = self.world.now
 
     def fault(self, text: str, began: bool) -> None:
         """Record when a kernel may have rejected a renewal."""
-        if "fail-hook" in text or text == "all faults":  # the latter is from `clear_faults`
-            self._refused = self.world.now
+        # `text` is the fault as written in a schedule, or "all faults" when all are cleared.
+        if "fail-hook" in text or text == "all faults":
+            self._refused_at = self.world.now
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         """Check that a running daemon did not let a held address expire."""
-        if machine.running and not machine.exclusive(point[0]) and not machine.failing:
-            since = max(self._changed.get(machine.id, 0.0), self._refused)
-            held = machine.beliefs.claim(point) is Phase.HELD
-            if held and self.world.now - since > self._last_lease(machine, point[0]):
-                raise self.violated(f"{machine.id} holds {point[1]} but did not renew it")
+        name, datum = point
+        if not machine.running or machine.exclusive(name) or machine.failing:
+            return
+        can_renew_since = max(self._changed_at.get(machine.id, 0.0), self._refused_at)
+        held = machine.beliefs.claim(point) is Phase.HELD
+        if held and self.world.now - can_renew_since > self._last_lease(machine, name):
+            raise self.violated(f"{machine.id} holds {datum} but did not renew it")
 
     def _last_lease(self, machine: Machine, name: str) -> float:
         """Return a system's lease on a machine, or the last that it had if it has none now."""
@@ -66,21 +72,27 @@ class LeaseExpiry(Invariant):
 
     def process_changed(self, machine: Machine) -> None:
         """Schedule a check for remaining addresses one lease after a daemon stops."""
-        self._changed[machine.id] = self.world.now
+        self._changed_at[machine.id] = self.world.now
         if machine.running:
-            self._stopped.pop(machine.id, None)
-        elif machine.id not in self._stopped:
-            self._stopped[machine.id] = since = machine.clock.seconds()
-            # The addresses by the end of their lease, which is infinite if they have none.
-            ending: defaultdict[float, set[Point]] = defaultdict(set)
-            for point in sorted(machine.addressed):
-                end = since + self.truth.leases.lease(machine, point)
-                if not machine.exclusive(point[0]):
-                    end = max(end, self.truth.restarts.deadline(machine))
-                ending[end].add(point)
+            self._stopped_at.pop(machine.id, None)
+        elif machine.id not in self._stopped_at:
+            stopped = machine.clock.seconds()
+            self._stopped_at[machine.id] = stopped
+            ending = self._addresses_by_lease_end(machine, stopped)
             for end in sorted(ending.keys() - {math.inf}):
-                due = end + longest_delay(end - since) + SLACK
-                self._await(machine, ending[end], since, due)
+                due = end + longest_delay(end - stopped) + SLACK
+                self._await(machine, ending[end], stopped, due)
+
+    def _addresses_by_lease_end(self, machine: Machine, stopped: float) -> dict[float, set[Point]]:
+        """Group a stopped machine's addresses by the end of their lease; infinite without one."""
+        ending: defaultdict[float, set[Point]] = defaultdict(set)
+        for point in sorted(machine.addressed):
+            name, _ = point
+            end = stopped + self.truth.leases.lease(machine, point)
+            if not machine.exclusive(name):
+                end = max(end, self.truth.restarts.deadline(machine))
+            ending[end].add(point)
+        return ending
 
     def _await(self, machine: Machine, points: set[Point], since: float, due: float) -> None:
         """Schedule `_verify`; `since` (the stop) and `due` are times on the machine's clock."""
@@ -88,7 +100,7 @@ class LeaseExpiry(Invariant):
         self.world.agenda.at(machine.clock.when(due), verify)
 
     def _verify(self, machine: Machine, points: set[Point], since: float, due: float) -> bool:
-        if self._stopped.get(machine.id) != since:
+        if self._stopped_at.get(machine.id) != since:
             return False  # the daemon has run in the meantime
         # The call is early if the clock has slowed down meanwhile; the margin allows for rounding.
         if machine.clock.seconds() < due - SLACK / 2:
@@ -116,41 +128,42 @@ class WaitForLease(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._stopped: dict[str, set[str]] = {}  # by stopped machine: the nodes exempt from waiting
+        self._exempt: dict[str, set[str]] = {}  # by stopped machine: the nodes exempt from waiting
 
     def process_changed(self, machine: Machine) -> None:
         """Record a stopped machine, and the peers that already saw it as down."""
         if machine.running:
-            self._stopped.pop(machine.id, None)
-        elif machine.id not in self._stopped:
+            self._exempt.pop(machine.id, None)
+        elif machine.id not in self._exempt:
             machines = self.world.machines
             running = [other for other in self.truth.running() if other is not machine]
             if self._drifts():
                 exempt = set(machines)
             else:
                 exempt = {peer.id for peer in running if not peer.beliefs.state(machine.id).present}
-            self._stopped[machine.id] = exempt
+            self._exempt[machine.id] = exempt
 
     def fault(self, text: str, began: bool) -> None:
         """Exempt all stopped machines if clocks are drifting."""
-        if self._stopped and self._drifts():
-            self._stopped = {id: set(self.world.machines) for id in self._stopped}
+        if self._exempt and self._drifts():
+            self._exempt = {id: set(self.world.machines) for id in self._exempt}
 
     def _drifts(self) -> bool:
         return any(machine.drift for machine in self.world.machines.values())
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Check that no stopped machine still has a newly added address."""
-        system = machine.config.systems.get(point[0])
+        name, datum = point
+        system = machine.config.systems.get(name)
         addressing = system.addressing if has and system is not None else None
         if addressing is None or not addressing.wait_for_lease:
             return
-        for id, exempt in self._stopped.items():
+        for id, exempt in self._exempt.items():
             other = self.world[id]
             if other is machine or machine.id in exempt or point not in other.addressed:
                 continue
             if self._must_wait(machine, id, point, addressing.kernel_lease):
-                raise self.violated(f"{machine.id} acquires {point[1]} while {id} still has it")
+                raise self.violated(f"{machine.id} acquires {datum} while {id} still has it")
 
     def _must_wait(self, machine: Machine, holder: str, point: Point, lease: float) -> bool:
         """Return whether a machine can know of a stopped holder, and `lease` covers its address."""
@@ -176,7 +189,8 @@ class RegainAfterStall(Invariant):
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         """Record that the address may return only through `alive`."""
-        if not machine.exclusive(point[0]):
+        name, _ = point
+        if not machine.exclusive(name):
             self._lapsed.add((machine.id, point))
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
@@ -185,7 +199,8 @@ class RegainAfterStall(Invariant):
             self._lapsed.discard((machine.id, point))
             hook = machine.current_hooks.get(point)
             if machine.node is None or hook is None or hook.event != "alive":
-                raise self.violated(f"{machine.id} restores expired {point[1]} without alive")
+                _, datum = point
+                raise self.violated(f"{machine.id} restores expired {datum} without alive")
 
 
 class AddressRestored(Invariant):
@@ -194,7 +209,8 @@ class AddressRestored(Invariant):
     If a running node claims to hold an address both when it disappears and `RESTORE_TIME` seconds
     later, the address must be back by then. A node cannot restore an address that the kernel
     rejects or that has no link, so the timer is suspended while the machine's hooks fail or a link
-    is down. It restarts when that ends, and when a process stops or resumes.
+    is down. It restarts when that ends, when a process stops or resumes, and when the
+    configuration changes.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -239,12 +255,13 @@ class AddressRestored(Invariant):
             return False  # the address came back in the meantime
         if not holds(machine, point):
             return False
+        name, datum = point
         hindered_until = max(
             self._refused.get(machine.id, 0.0), self._disturbed.get(machine.id, 0.0)
         )
-        if machine.failing or not machine.placement.connected(point[0]):
+        if machine.failing or not machine.placement.connected(name):
             hindered_until = self.world.now
         if hindered_until > since:
             self._verify_later(machine, point, gone, since=hindered_until)
             return False
-        raise self.violated(f"{machine.id} claims to hold {point[1]}, but the address is missing")
+        raise self.violated(f"{machine.id} claims to hold {datum}, but the address is missing")

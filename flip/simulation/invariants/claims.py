@@ -26,17 +26,21 @@ class Minority(Invariant):
     """Invariant 4, R1: a node in a minority never acquires a data point.
 
     A node that starts `alive` for a data point it does not already serve must have quorum and be
-    ready. There are two exceptions: the hook is a retry, or the node claims to hold the data point
-    and has served it in this run, so that its peers know the claim and nothing new is acquired. A
-    held resource can disappear through no action of the node, and R6 then runs `alive` again: an
-    interface was unplugged, or the node stalled and the kernel, which counts whole seconds, expired
-    an exclusive address up to a second before its grants. An expired address of a non-exclusive
-    system is no longer held.
+    ready. There are three exceptions:
+
+    - The hook is a retry.
+    - A stalled guard has resumed less than `LATE` seconds ago, and starts a hook requested earlier.
+    - The node claims to hold the data point and has served it in this run, so that its peers know
+      the claim and nothing new is acquired. A held resource can disappear through no action of the
+      node, and R6 then runs `alive` again: an interface was unplugged, or the node stalled and the
+      kernel, which counts whole seconds, expired an exclusive address up to a second before its
+      grants. An expired address of a non-exclusive system is no longer held.
 
     The node must also be right about having quorum. It must not have reached the same minority
-    (itself included, directly or by indirect probe) for more than `rotation + 4 * ping_timeout`
-    seconds: one rotation finds the missing peers, and a probe takes four timeouts at the worst
-    local health score. That time begins only when restarting peers no longer make up its quorum.
+    (itself included, directly or by indirect probe) for longer than it needs to notice: one
+    `rotation` of probes finds the missing peers, and a probe takes `STRETCH` times `ping_timeout`
+    at the worst local health score. That time begins only when restarting peers no longer make up
+    its quorum.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -59,9 +63,7 @@ class Minority(Invariant):
         if call.event != "alive":
             return
         beliefs = machine.beliefs
-        served_in_this_run = self._served.get((machine.id, point)) is machine.node
-        belongs_to_this_run = served_in_this_run or beliefs.is_adopted(point)
-        held = belongs_to_this_run and (point in machine.served or beliefs.is_held(point))
+        held = self._is_held_by_this_run(machine, point)
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
         if beliefs.is_retry(point) or held:
             return
@@ -76,6 +78,13 @@ class Minority(Invariant):
                 f"{machine.id} acquires {call.datum} although it has had no quorum"
                 f" for {alone:.3f} s"
             )
+
+    def _is_held_by_this_run(self, machine: Machine, point: Point) -> bool:
+        """Return whether this process has served or adopted a data point, and still has it."""
+        served_in_this_run = self._served.get((machine.id, point)) is machine.node
+        if not served_in_this_run and not machine.beliefs.is_adopted(point):
+            return False
+        return point in machine.served or machine.beliefs.is_held(point)
 
 
 class BreakBeforeMake(Invariant):
@@ -95,7 +104,7 @@ class BreakBeforeMake(Invariant):
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         # The process that last ran `alive`.
-        self._processes: dict[tuple[str, Point], Node | None] = {}
+        self._last_alive_by: dict[tuple[str, Point], Node | None] = {}
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that an acquisition is claimed and conflicts with no other owner."""
@@ -104,17 +113,17 @@ class BreakBeforeMake(Invariant):
             return
         if machine.beliefs.claim(point) is None:
             raise self.violated(f"{machine.id} runs alive for {call.datum} without a claim")
-        ran_alive_before = self._processes.get((machine.id, point)) is machine.node
-        self._processes[machine.id, point] = machine.node
+        ran_alive_before = self._last_alive_by.get((machine.id, point)) is machine.node
+        self._last_alive_by[machine.id, point] = machine.node
         adopted = machine.beliefs.is_adopted(point)
         restarts_service = machine.is_service(call) and machine.beliefs.claim(point) is Phase.HELD
         # The hook only repeats or repairs what this process, or the run that it adopted, holds.
         kept = (ran_alive_before or adopted) and (point in machine.served or restarts_service)
-        is_new_acquisition = not kept and self.truth.single(point, machine)
-        if is_new_acquisition and not machine.exclusive(call.system):
+        if kept or not self.truth.single(point, machine):
+            return
+        if not machine.exclusive(call.system):
             self._check_known_claims(machine, point, adopting=adopted and not ran_alive_before)
-        if is_new_acquisition:
-            self._check_other_owners(machine, point)
+        self._check_other_owners(machine, point)
 
     def _check_known_claims(self, taker: Machine, point: Point, *, adopting: bool) -> None:
         """Check that the taker knows of no claim that forbids the acquisition."""
@@ -124,10 +133,12 @@ class BreakBeforeMake(Invariant):
             point in host.served for host in self.world.machines.values()
         )
         for id, phase in taker.beliefs.rival_claims(point).items():
-            # A phase of None means that the peer's claims are not known yet.
-            if phase is not Phase.TAKING and not (phase is None and restores):
-                name = phase.name if phase is not None else "unknown"
-                raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
+            if phase is Phase.TAKING:
+                continue
+            if phase is None and restores:  # None: the peer's claims are not known yet
+                continue
+            name = phase.name if phase is not None else "unknown"
+            raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")
 
     def _check_other_owners(self, taker: Machine, point: Point) -> None:
         """Check that no long-connected machine serves the data point, under any name."""

@@ -2,6 +2,11 @@
 
 A *rotation* is the longest time that a node needs to probe every peer. The *stretch* is the factor
 by which a node lengthens its probes when it suspects that it is slow itself.
+
+A *change* is one of a fault, a process, a partition or a configuration. In `GroundTruth`, `epoch`
+counts the changes, `changed` is the time of the last one, and `calm` the seconds since then. By the
+time `arrived`, all packets from before the last start or end of a fault have arrived. `restarts`
+has the grace periods in which a node need not probe a peer that has announced a restart.
 """
 
 from __future__ import annotations
@@ -113,8 +118,9 @@ class FalseDown(Invariant):
         """Check that a node does not declare a reachable peer down in a stable cluster."""
         truth = self.truth
         confirmed = machine.beliefs.confirmed_down
-        calm = self.world.now - max(truth.changed, truth.arrived, truth.restarts.until(member))
-        stable = calm > missed_bound(truth.configs.slowest, truth.stretch) and not truth.lossy
+        disturbed_until = max(truth.changed, truth.arrived, truth.restarts.until(member))
+        bound = missed_bound(truth.configs.slowest, truth.stretch)
+        stable = self.world.now - disturbed_until > bound and not truth.lossy
         if stable and member not in confirmed and self._must_know(machine.id, member):
             raise self.violated(
                 f"{machine.id} declares {member} down although nothing has changed for"
@@ -128,8 +134,13 @@ class FalseDown(Invariant):
             machines[observer].running
             and machines[member].running
             and self.truth.mutual(observer, member)
-            and self.truth.neighbours(member).bit_count() >= machines[member].config.quorum
+            and self._reaches_quorum(member)
         )
+
+    def _reaches_quorum(self, id: str) -> bool:
+        """Return whether a machine and the running ones that it reaches directly are a quorum."""
+        reached = self.truth.neighbours(id).bit_count()  # the mask has one bit per machine
+        return reached >= self.world.machines[id].config.quorum
 
 
 class MissedDown(Invariant):

@@ -116,7 +116,8 @@ class FailureDetected(Invariant):
         for name, bound in self._bounds[machine.id].items():
             if name in machine.config.me.systems:
                 clock_rate = 1 + min(machine.drift, 0.0)  # a fast clock shortens no bound
-                after = bound / clock_rate + CALLS * machine.slowness
+                queueing = CALLS * machine.slowness  # a slow machine runs other calls first
+                after = bound / clock_rate + queueing
                 self.world.schedule(after, partial(self._verify, machine, name, change))
 
     def _verify(self, machine: Machine, name: str, change: int) -> bool:
@@ -178,10 +179,13 @@ class PauseHonoured(Invariant):
             if not paused:
                 continue
             for check, result in parts.health.results(name):
-                if is_pausable(check) and result.fit is not None and not result.presumed:
-                    results[name, check] = result.fit
-                    if before.get((name, check), result.fit) != result.fit:
-                        raise self.violated(f"{machine.id} is paused, but {name}'s health changed")
+                # A check is `presumed` to fail until it has the successes of `rise_on_start`.
+                if not is_pausable(check) or result.fit is None or result.presumed:
+                    continue
+                results[name, check] = result.fit
+                previous = before.get((name, check))
+                if previous is not None and previous != result.fit:
+                    raise self.violated(f"{machine.id} is paused, but {name}'s health changed")
 
 
 class DrainHonoured(Invariant):
@@ -190,6 +194,10 @@ class DrainHonoured(Invariant):
     An undrained node does not. A drain of the whole node covers the systems that it gets later, and
     a drain of one system covers a new one that takes over any of its resources. Nothing is required
     of a node that has lost its disk.
+
+    The operator's commands are recorded on the `Machine`, by system: `drained` is the wanted state,
+    `drain_acknowledged` the one that the node has made durable, and `drain_commanded_at` the time
+    of the last command. `drained_node` is true while the operator drains the whole node.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -361,23 +369,13 @@ class HealthyOwnerKept(Invariant):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the next owner of a released data point has not failed too often."""
         point = call.system, call.datum
-        if (
-            call.event != "down"
-            or not self.truth.single(point, machine)
-            or not begins(machine, call)
-        ):
-            return
-        if machine.node is None:
-            return  # the guard is releasing on its own
-        if not releases_alone(machine, point) or not unimpaired(machine, call.system):
+        if not self._is_healthy_release(machine, call):
             return
         next_owner = machine.beliefs.next_owner(point)
-        if (
-            next_owner is None
-            or next_owner == machine.id
-            or (machine.id, point) not in self._succeeded
-        ):
+        if next_owner is None or next_owner == machine.id:
             return
+        if (machine.id, point) not in self._succeeded:
+            return  # it does not work on this node either
         self._handed_over.add((next_owner, point))
         alive_hooks = {("alive", member) for member in (call.datum, *call.members)}
         peer = self.world.machines[next_owner]
@@ -387,6 +385,17 @@ class HealthyOwnerKept(Invariant):
                 f"{machine.id} releases {call.datum} to {next_owner}, whose alive keeps failing"
             )
 
+    def _is_healthy_release(self, machine: Machine, call: HookCall) -> bool:
+        """Return whether a hook begins a voluntary release by an unimpaired, sole owner."""
+        point = call.system, call.datum
+        if call.event != "down" or not self.truth.single(point, machine):
+            return False
+        if not begins(machine, call):
+            return False
+        if machine.node is None:
+            return False  # the guard is releasing on its own
+        return releases_alone(machine, point) and unimpaired(machine, call.system)
+
 
 def begins(machine: Machine, call: HookCall) -> bool:
     """Return whether this is the first hook of a call; a group runs one hook per member."""
@@ -394,7 +403,8 @@ def begins(machine: Machine, call: HookCall) -> bool:
     is_listed = system is not None and call.datum in system.points
     if system and provided(system) and system.runs_programs:  # the service is a call of its own
         # A release begins with the provider's VIPs, and an acquisition with the service.
-        return call.hook.provided == (call.event == "down")
+        is_provider = call.hook.provided
+        return is_provider if call.event == "down" else not is_provider
     members = system.points[call.datum].members if system and is_listed else call.members
     first = members[-1] if call.event == "down" else members[0]  # a release goes in reverse
     return call.members in (members, (first,))  # one hook for the whole group, or its first

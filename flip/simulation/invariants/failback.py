@@ -136,20 +136,22 @@ class FailbackRespected(Invariant):
 
     def stepped(self, now: float) -> None:
         """Record when each node becomes active, and when its penalty falls."""
+        self._record_lower_penalties(now)
+        if self._failback_systems and len(self._active_since) < len(self.world.machines):
+            self._record_active_nodes(now)
+
+    def _record_lower_penalties(self, now: float) -> None:
         for name in self._penalizing:
             for machine in self.truth.running():
                 penalty = advertised_penalty(machine, name)
                 if penalty < self._penalties.get((machine.id, name), 0):
                     self._recovered_at[machine.id, name] = now
                 self._penalties[machine.id, name] = penalty
-        if self._failback_systems and len(self._active_since) < len(self.world.machines):
-            for machine in self.world.machines.values():
-                if (
-                    machine.node
-                    and machine.id not in self._active_since
-                    and machine.beliefs.may_act
-                ):
-                    self._active_since[machine.id] = now
+
+    def _record_active_nodes(self, now: float) -> None:
+        for machine in self.world.machines.values():
+            if machine.node and machine.id not in self._active_since and machine.beliefs.may_act:
+                self._active_since[machine.id] = now
 
     def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
         """Record a recovery as a return; the end of a failback wait is not a new return."""
@@ -238,18 +240,25 @@ class FailbackRespected(Invariant):
         return not (knew_owner and still_waits)
 
     def _due(self, peer: Machine, name: str, returned: float) -> float:
-        """Return the first time at which the setting in force allows a failback to a peer."""
+        """Return the first time at which the setting in force allows a failback to a peer.
+
+        A *period* is the time in which the peer ran one configuration. The wait ends in the first
+        period whose `failback` elapses before that period is over. For example, if a change 20 s
+        after the return lowers `failback` from 60 s to 10 s, the wait ends with that change.
+        """
         history = self.truth.configs.periods(peer)
         periods = [period for period in history if period.until >= returned - SLACK]
         systems_at_return = [
             period.config.systems.get(name) for period in periods if period.since <= returned
         ]
-        if len(set(map(_health_settings, systems_at_return))) > 1:
+        settings_at_return = {_health_settings(system) for system in systems_at_return}
+        if len(settings_at_return) > 1:
             return returned  # a change of the settings has brought about the recovery
         for period in periods:
             config = period.config
-            if period.since >= returned and _moves(config, name) - _moves(periods[0].config, name):
-                return period.since  # a new `flip move` has ended the wait
+            new_moves = _moves(config, name) - _moves(periods[0].config, name)
+            if new_moves and period.since >= returned:
+                return period.since  # a `flip move` has ended the wait
             wait = config.systems[name].failback if name in config.me.systems else 0.0
             due = max(period.since, returned + wait - SLACK)
             if due <= period.until:
