@@ -155,8 +155,8 @@ class HealthCheck:
         self._stalled = stalled
         self._paused = paused
         self._note = note
-        self._began = 0.0  # when the last probe started
-        self._watched = 0.0  # when that probe started, or was last found to be stuck
+        self._probe_began = 0.0  # on the reactor's clock
+        self._last_seen_running = 0.0  # when that probe began, or was last found to be stuck
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)
         self._probe: Deferred[None] | None = None  # the running probe
@@ -218,24 +218,33 @@ class HealthCheck:
         self._prober = prober
         if check == before:
             return
-        self.condition = self.condition.uncounted()
-        if check.probe != before.probe:
-            self.condition = self.condition._replace(differs_since=None)
         # The result of a different probe says nothing about the role.
         role_unknown = check.role and (not before.role or check.probe != before.probe)
-        if role_unknown:
-            self.condition = self.condition._replace(fit=None, presumed=False)
-        if role_unknown or not check.role:
-            self.condition = self.condition._replace(silent=False)
+        self._forget_results(before, role_unknown=role_unknown)
         if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, _NO_PENALTY)
         self._update_eligibility()
         schedule_changed = (check.kind == "link") != (before.kind == "link")
         if schedule_changed or role_unknown:
-            self.stop()
-            self._timers.stopped = False  # `stop` has discarded the running probe; allow new ones
+            self._discard_probe()
         if self._probe is None:
             self._start_probe()
+
+    def _forget_results(self, before: Check, *, role_unknown: bool) -> None:
+        """Reset the parts of the state that had a meaning only under the settings `before`."""
+        condition = self.condition.uncounted()
+        if self.check.probe != before.probe:
+            condition = condition._replace(differs_since=None)
+        if role_unknown:
+            condition = condition._replace(fit=None, presumed=False, silent=False)
+        elif not self.check.role:  # only a role check can be silent
+            condition = condition._replace(silent=False)
+        self.condition = condition
+
+    def _discard_probe(self) -> None:
+        """Cancel the running probe and the timer without counting a result, but allow new ones."""
+        self.stop()  # `_probe_ended` ignores the cancellation while the timers are stopped
+        self._timers.stopped = False
 
     def retire(self) -> None:
         """Stop checking, and withdraw the effect on this node's eligibility."""
@@ -258,24 +267,32 @@ class HealthCheck:
             reason=problem or "",
             differs_since=None,
         )
-        if before.fit is passes:  # the link agrees with the check's state
-            if before.presumed:  # the presumed failure is now a real one
-                self._become(fit=False)
-            elif before.differs_since is not None:  # a flap has ended before it counted
-                self._update_eligibility()
-            return
-        # The link contradicts the state, which follows once that has lasted for long enough.
-        since = now if before.differs_since is None else before.differs_since
-        waiting = self.condition._replace(differs_since=since)
+        if before.fit is not passes:
+            self._follow_link(before, problem, now, at_once=before.fit is None or missing)
+        elif before.presumed:  # the presumed failure is now a real one
+            self._become(fit=False)
+        elif before.differs_since is not None:
+            # A flap has ended before it counted. The cause of an exclusion depends on that.
+            self._update_eligibility()
+
+    def _follow_link(
+        self, before: CheckResults, problem: str | None, now: float, *, at_once: bool
+    ) -> None:
+        """Adopt the state of a link that contradicts `fit`, or wait until that has lasted enough.
+
+        :param before: the state before the link's present report.
+        """
+        passes = problem is None
+        is_new = before.differs_since is None
+        waiting = self.condition._replace(differs_since=now if is_new else before.differs_since)
         due = waiting.changes_at(self.check)
-        counts_at_once = before.fit is None or missing
-        if counts_at_once or due is None or due <= now:
+        if at_once or due is None or due <= now:
             self._become(fit=passes)
             return
         reason = problem or f"{self.check.target} has not been up for long enough (rise_after)"
         self.condition = waiting._replace(reason=reason)
         self._timers.start(due - now, self.link_changed, problem)
-        if before.differs_since is None:
+        if is_new:
             self._log_link_delay(due - now, is_up=passes)
             self._update_eligibility()
 
@@ -299,7 +316,7 @@ class HealthCheck:
     def _start_probe(self) -> None:
         if self.check.kind == "link":
             return
-        self._began = self._watched = self._clock.seconds()
+        self._probe_began = self._last_seen_running = self._clock.seconds()
         self._set_timer(self.check.timeout + STUCK_AFTER, self._probe_overdue)
         # The `Prober` of an earlier release takes no name.
         name_argument = (self.check.name,) if self.check.name else ()
@@ -317,19 +334,19 @@ class HealthCheck:
         if self._timers.stopped:
             return
         # Schedule the next probe first, so that an exception below cannot stop the checks.
-        elapsed = self._clock.seconds() - self._began
+        elapsed = self._clock.seconds() - self._probe_began
         self._set_timer(self.check.interval - elapsed, self._start_probe)
-        if not self._void_if_paused(self._began):
+        if not self._void_if_paused(self._probe_began):
             self._judge(error)
 
     def _probe_overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
         self._set_timer(self.check.interval, self._probe_overdue)
-        watched = self._watched
-        self._watched = self._clock.seconds()
+        watched = self._last_seen_running
+        self._last_seen_running = self._clock.seconds()
         if self._stalled(watched):
             return  # the probe may have finished; its result is read after the overdue timers
-        elapsed = self._clock.seconds() - self._began
+        elapsed = self._clock.seconds() - self._probe_began
         if not self._void_if_paused(watched):
             self._judge(CheckTimedOut(f"still running after {elapsed:.0f} s and cannot be killed"))
 
@@ -372,7 +389,7 @@ class HealthCheck:
         before = self.condition
         reason = error.details
         excusable = self._excused < self.check.fall and not isinstance(error, StandbyAnswer)
-        if self._stalled(self._began) and excusable:
+        if self._stalled(self._probe_began) and excusable:
             self._excused += 1
             _log.info(
                 "{system}: {check} failure ignored because this node stalled: {reason}",
@@ -398,7 +415,11 @@ class HealthCheck:
             )
 
     def _judge_health(self, error: CheckFailed) -> None:
-        """Count the failure of a check without a role, and let the check fail if that is due."""
+        """Count the failure of a check without a role, and let the check fail if that is due.
+
+        It fails after `needed` failures of any kind, but counts as `timed_out` until that many were
+        not timeouts. That can be later, when it is already failing.
+        """
         if not isinstance(error, CheckTimedOut):
             self.condition = self.condition._replace(denials=self.condition.denials + 1)
         counts = self.condition
@@ -413,7 +434,14 @@ class HealthCheck:
                 self._become(fit=False)
 
     def _judge_role(self, error: CheckFailed) -> None:
-        """Count the failure of a role check, and become a standby or silent if that is due."""
+        """Count the failure of a role check, and become a standby or silent if that is due.
+
+        | from              | to      | when                                                      |
+        |-------------------|---------|-----------------------------------------------------------|
+        | standby           | silent  | the last `needed` probes had no answer                    |
+        | any other state   | standby | `needed` of the failures were answers, including this one |
+        | primary, or none  | silent  | otherwise, after `needed` failures of any kind            |
+        """
         before = self.condition
         if is_unanswered(self.check, error):
             self.condition = before._replace(unanswered=before.unanswered + 1)
@@ -426,7 +454,7 @@ class HealthCheck:
         if was_standby:
             if counts.unanswered >= needed:
                 self._become(fit=False, silent=True)
-        elif counts.denials >= needed and not counts.unanswered:  # a standby, by the last answer
+        elif counts.denials >= needed and not counts.unanswered:
             self._become(fit=False)
         elif counts.failures >= needed and not before.silent:
             self._become(fit=False, silent=True)

@@ -61,7 +61,8 @@ class HealthChecks:
         self._last_stall = float("-inf")
         # From `resume` until `start`, by system and check name.
         self._resumed: dict[tuple[str, str], CheckMemory] = {}
-        self._lag_monitor = LagMonitor(clock, PERIOD, self._late)
+        self._lag_monitor = LagMonitor(clock, PERIOD, self._note_stall)
+        # The lambda uses the present prober, which `switch` replaces.
         self._links = LinkStates(clock, lambda: self._prober.links(), self._links_changed)
         self._checks = {
             name: [self._create_check(name, check) for check in config.systems[name].checks]
@@ -108,31 +109,39 @@ class HealthChecks:
             for name, runners in self._checks.items()
             for runner in runners
         }
-        previous = self._checks
+        unused = self._checks  # by system, the running checks that have not been kept
         self._checks = {}
         for name in config.me.systems:
-            checks = config.systems[name].checks
-            running = previous.pop(name, [])
-            kept = _match_running(running, checks)
-            runners = [kept.get(check) or self._create_check(name, check) for check in checks]
-            self._checks[name] = runners
-            for check, runner in kept.items():
-                runner.switch(check, prober)
-            for runner in runners:
-                if runner not in running:
-                    alike = (by_settings.get((origin, runner.check)) for origin in origins[name])
-                    former = next(filter(None, alike), None)
-                    _start_added(runner, former, is_served=name in before)
-            previous[name] = [runner for runner in running if runner not in runners]
-        # Only the checks that were not kept are left.
-        for runner in chain.from_iterable(previous.values()):
+            running = unused.pop(name, [])
+            added = self._switch_system(name, running)
+            for runner in added:
+                former = _same_check(runner.check, origins[name], by_settings)
+                _start_added(runner, former, is_served=name in before)
+            unused[name] = [runner for runner in running if runner not in self._checks[name]]
+        for runner in chain.from_iterable(unused.values()):
             runner.retire()
         self._lag_monitor.stop()
         self._watch_stalls()
         self._watch_links()
 
+    def _switch_system(self, name: str, running: list[HealthCheck]) -> list[HealthCheck]:
+        """Give a system its configured checks; return the new ones, which have not started yet.
+
+        :param running: its checks until now. Those that match a configured one are kept.
+        """
+        checks = self._config.systems[name].checks
+        kept = _match_running(running, checks)
+        runners = [kept.get(check) or self._create_check(name, check) for check in checks]
+        self._checks[name] = runners
+        for check, runner in kept.items():
+            runner.switch(check, self._prober)
+        return [runner for runner in runners if runner not in running]
+
     def inherited(self, system: System, origins: Iterable[str]) -> dict[Check, CheckResults]:
-        """Return the state with which `switch` would start a system's checks, if they get one.
+        """Return the state that each check of a changed system would have right after `switch`.
+
+        The preview of a change uses this for a paused system. A check that would start without a
+        result is omitted. The entries of role checks do not apply, because these cannot be paused.
 
         :param origins: the present systems that it continues.
         """
@@ -224,8 +233,18 @@ class HealthChecks:
         self._lag_monitor.check()  # its own timer may not have run since the stall
         return self._last_stall >= since
 
-    def _late(self, lag: float) -> None:
+    def _note_stall(self, lag: float) -> None:
         self._last_stall = self._clock.seconds()
+
+
+def _same_check(
+    check: Check, systems: Iterable[str], runners: Mapping[tuple[str, Check], HealthCheck]
+) -> HealthCheck | None:
+    """Return the runner of exactly these settings in the first of `systems` that has one."""
+    for system in systems:
+        if (system, check) in runners:
+            return runners[system, check]
+    return None
 
 
 def _start_added(runner: HealthCheck, former: HealthCheck | None, *, is_served: bool) -> None:

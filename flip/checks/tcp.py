@@ -6,6 +6,7 @@ The service must accept a connection and, optionally, respond.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
 
@@ -43,16 +44,17 @@ class TcpProbe:
 
     def look(self) -> Deferred[None]:
         """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response."""
-        wanted = self._check.answer
-        standby = self._check.standby if isinstance(self._check.standby, bytes) else None
-        protocol = (  # the plain `Protocol` only connects
-            Protocol
-            if wanted is None
-            else partial(SendExpectProtocol, self._check.send, wanted, standby)
-        )
-        connected: Deferred[Any] = self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
-        connected.addCallback(_hang_up if wanted is None else _answered)
+        expect = self._check.answer
+        if expect is None:  # connecting is sufficient
+            connected = self._connect(Protocol).addCallback(_hang_up)
+        else:
+            standby = self._check.standby if isinstance(self._check.standby, bytes) else None
+            protocol = partial(SendExpectProtocol, self._check.send, expect, standby)
+            connected = self._connect(protocol).addCallback(_answered)
         return within(self._reactor, self._check.timeout, connected).addErrback(self._failed)
+
+    def _connect(self, protocol: Callable[[], Protocol]) -> Deferred[Any]:
+        return self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
 
     def _failed(self, failure: Failure) -> None:
         raise check_error(failure, f"{self._check.target}: {described(failure)}")
@@ -66,7 +68,8 @@ class SendExpectProtocol(Protocol):
     therefore half-closed: a live service then responds or disconnects, whatever its protocol,
     including TLS.
 
-    :param standby: ends the wait with `StandbyAnswer` if it arrives before the expected response.
+    :param expect: the bytes that the response must contain; if empty, any response passes.
+    :param standby: ends the wait with `StandbyAnswer`, unless `expect` is found at an earlier byte.
     :ivar answered: fires on the expected response, or fails with `CheckFailed`. Cancelling it
         aborts the connection.
     """
