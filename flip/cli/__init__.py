@@ -1,8 +1,8 @@
-"""The ``flip`` command line. Each command module provides `add` and `run`.
+"""The ``flip`` command line. Each command module provides `add`.
 
-`add(subparsers)` declares the module's commands, and `run(args)` returns the exit status. To start
-quickly, only the module of the requested command is imported, and commands import heavy modules
-inside the functions that need them.
+`add(subparsers)` declares the module's commands, and sets `args.run` for each to a function that
+takes `args` and returns the exit status. To start quickly, only the module of the requested command
+is imported, and commands import heavy modules inside the functions that need them.
 """
 
 from __future__ import annotations

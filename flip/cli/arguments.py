@@ -18,6 +18,7 @@ from flip.errors import BAD_CONFIGURATION, ConfigError
 if TYPE_CHECKING:
     from flip.cli.committed import PlacedCluster
     from flip.config import Config
+    from flip.config.parsing.document import Document
 
 
 T = TypeVar("T")
@@ -62,6 +63,8 @@ def add_node(parser: argparse.ArgumentParser) -> None:
 def control_socket(args: argparse.Namespace) -> Path:
     """Return the control socket of the node selected by the `add_node` options.
 
+    ``--socket`` takes precedence over ``-c``. Without either, the node is discovered on this host.
+
     :raises SystemExit: no node or several nodes match, or the configuration is invalid. The error
         has been printed.
     """
@@ -84,26 +87,17 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
 
     If nothing names the node, but exactly one of the file's servers runs here, set `args.id` to it.
     """
-    from flip.config.parsing.document import UnparsableDocument, read
     from flip.config.unvalidated import locate
 
-    if not os.path.isfile(args.config):  # a pipe can be read only once
-        return None
-    try:
-        document = read(os.fspath(args.config))
-    except UnparsableDocument:
-        return None
-    if not isinstance(document.value, dict):
+    document = _unvalidated_document(args.config)
+    if document is None:
         return None
     located = locate(args.config, document, args.id)  # the node's ID and paths, or None
     requested_id = args.id or os.environ.get("FLIP_ID")
     if requested_id and located is not None:
         _, paths = located
-        # If a made-up ID gets the same socket, the path does not tell which node listens there.
-        if made_up := locate(args.config, document, f"{requested_id}-other"):
-            _, made_up_paths = made_up
-            if made_up_paths.control == paths.control:
-                refuse_other_node(requested_id, paths.control)
+        if _is_shared_socket(args.config, document, requested_id, paths.control):
+            refuse_other_node(requested_id, paths.control)
     if not requested_id and "id" not in document.value:
         matching_id = None if located is None else located[0]
         running_id = _only_running_server(args.config, document.value, matching_id)
@@ -115,6 +109,33 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
         return None
     id, paths = located
     return socket_of(id, args.config, paths.control)
+
+
+def _unvalidated_document(path: str) -> Document | None:
+    """Parse a configuration file; return None unless it is a regular file with a JSON object."""
+    from flip.config.parsing.document import UnparsableDocument, read
+
+    if not os.path.isfile(path):  # a pipe can be read only once
+        return None
+    try:
+        document = read(os.fspath(path))
+    except UnparsableDocument:
+        return None
+    return document if isinstance(document.value, dict) else None
+
+
+def _is_shared_socket(path: str, document: Document, id: str, control: Path) -> bool:
+    """Return whether a file gives the socket `control` of the node `id` to any other ID too.
+
+    The path then does not tell which node listens there.
+    """
+    from flip.config.unvalidated import locate
+
+    made_up = locate(path, document, f"{id}-other")
+    if made_up is None:
+        return False
+    _, paths = made_up
+    return paths.control == control
 
 
 def _only_running_server(

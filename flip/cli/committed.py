@@ -85,25 +85,39 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     places = _state_directories(path, file)
     for id, state, is_node_file in _local_nodes(path, places):
         revision = decode(state.document)
-        servers = layout(revision.file).servers
-        # One server with the same ID and address is enough, because the file may be edited.
-        is_same_cluster = any(
-            name in servers and servers[name].ip == server.ip
-            for name, server in config.servers.items()
-        )
-        if not is_same_cluster:
+        if not _shares_server(config, revision):
             continue
         wanted, explanation = _wanted(shared(file), state, revision, is_node_file=is_node_file)
-        with suppress(ConfigError):  # the edits are invalid for the committed configuration
-            _assembled(path, wanted)  # only to validate them
-            if wanted is not revision.file:  # build the revision that would commit the edits
-                revision = with_file(revision, encode(revision), wanted)
+        with suppress(ConfigError):  # the edits are invalid for this node's revision; try the next
+            revision = _with_edits(path, revision, wanted)
             source = f"revision {state.number} from node {id}{explanation}"
             return _cluster(path, file, revision, source)
     reason = "no local node has a revision"
-    if barrier := _barrier(place.path / AGREEMENT for place in places):
-        reason = f"this user may not read {barrier}, which may hold a revision"
+    if closed := _closed_directory(place.path / AGREEMENT for place in places):
+        reason = f"this user may not read {closed}, which may hold a revision"
     return PlacedCluster(config, file, f"{FILE_ALONE}; {reason}")
+
+
+def _shares_server(config: Config, revision: Revision) -> bool:
+    """Return whether both have a server with the same ID and address, and so are one cluster.
+
+    One server is enough, because the file may have been edited.
+    """
+    servers = layout(revision.file).servers
+    return any(
+        name in servers and servers[name].ip == server.ip for name, server in config.servers.items()
+    )
+
+
+def _with_edits(path: str, revision: Revision, wanted: Values) -> Revision:
+    """Return the revision that would commit `wanted`, a result of `_wanted`.
+
+    :raises ConfigError: the settings are invalid.
+    """
+    _assembled(path, wanted)  # only to validate them
+    if wanted is revision.file:  # there are no edits
+        return revision
+    return with_file(revision, encode(revision), wanted)
 
 
 def running_node(path: str, cluster: PlacedCluster) -> Path | None:
@@ -127,10 +141,12 @@ def forbidden_socket(path: str) -> Path | None:
         except OSError as error:
             if isinstance(error, PermissionError):
                 return control
-    return _barrier([*in_file, *(place / "any.sock" for place in places)])
+    # Looking up any name in a directory shows whether this user may search it.
+    in_places = [place / "any.sock" for place in places]
+    return _closed_directory([*in_file, *in_places])
 
 
-def _barrier(paths: Iterable[Path]) -> Path | None:
+def _closed_directory(paths: Iterable[Path]) -> Path | None:
     """Return the first directory that hides one of `paths`, because this user may not search it."""
     for path in paths:
         try:
@@ -244,16 +260,8 @@ def _state_directories(path: str, file: Values) -> list[_StateDirectory]:
     be those of this command.
     """
     running = _running_nodes(path)
-    given = Document(dict(file), faults=(), mode=OWNERS_ONLY)
-    # Each is a node's ID, with the path and content of a file that may name its state directory.
-    candidates = [(id, path, given) for id in file["servers"]]
-    for id, node in running.items():
-        with suppress(ConfigError):
-            candidates.append((id, node.file, read_document(node.file)))
-    # Running nodes come first, because they have the latest revision.
-    candidates.sort(key=lambda candidate: candidate[0] not in running)
     found = [(id, node.state_dir) for id, node in running.items() if node.state_dir]
-    for id, node_file, document in candidates:
+    for id, node_file, document in _node_files(path, file, running):
         as_user = locate(node_file, document, id, needs_socket=False)
         # The system service has the default paths of root.
         as_service = locate(node_file, document, id, environ={}, user=0, needs_socket=False)
@@ -267,13 +275,29 @@ def _state_directories(path: str, file: Values) -> list[_StateDirectory]:
     ]
 
 
+def _node_files(
+    path: str, file: Values, running: dict[str, _RunningNode]
+) -> list[tuple[str, str, Document]]:
+    """Return each node's ID with the path and content of each file that may configure it.
+
+    Running nodes come first, because they have the latest revision.
+    """
+    given = Document(dict(file), faults=(), mode=OWNERS_ONLY)
+    files = [(id, path, given) for id in file["servers"]]
+    for id, node in running.items():
+        with suppress(ConfigError):
+            files.append((id, node.file, read_document(node.file)))
+    return sorted(files, key=lambda entry: entry[0] not in running)
+
+
 def _local_nodes(path: str, places: Iterable[_StateDirectory]) -> Iterator[_LocalNode]:
     """Yield the node of each directory that has a revision."""
     for id, state_dir, is_node_file in places:
         if not os.path.lexists(state_dir / AGREEMENT):
             continue
         try:
-            state = stored(path, state_dir, fresh=str)  # unused, as the state exists
+            # `fresh` makes the ID of a new state, and is not called for an existing one.
+            state = stored(path, state_dir, fresh=str)
         except ConfigError as error:
             print(f"warning: {error.problems[0].message}", file=sys.stderr)
             continue

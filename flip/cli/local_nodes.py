@@ -144,7 +144,7 @@ def belongs_to_other_user(file: str, id: str | None) -> bool:
     """Return whether a file's node may listen where this user cannot find it.
 
     The default socket path depends on the user, so a missing socket proves nothing unless this user
-    runs the node. The owner of its state tells that, or else the owner of the file.
+    runs the node.
     """
     from flip.config.parsing.document import UnparsableDocument, read
     from flip.config.unvalidated import locate
@@ -167,11 +167,22 @@ def belongs_to_other_user(file: str, id: str | None) -> bool:
     _, service_paths = as_service
     if user_paths.control == service_paths.control:
         return False  # the path is the same for every user
-    state_owners = {_owner(user_paths.state_dir), _owner(service_paths.state_dir)} - {None}
-    is_service_user = _owner(service_paths.state_dir.parent) == user
+    return not _runs_node(user, Path(file), user_paths.state_dir, service_paths.state_dir)
+
+
+def _runs_node(user: int, file: Path, user_state: Path, service_state: Path) -> bool:
+    """Return whether a user seems to be the one who runs the node that `file` configures.
+
+    :param user_state: the node's state directory if this user starts it.
+    :param service_state: its state directory if the system service does.
+    """
+    state_owners = {_owner(user_state), _owner(service_state)} - {None}
+    is_service_user = _owner(service_state.parent) == user
     if user in state_owners or is_service_user:
+        return True
+    if state_owners:  # a different user has started it
         return False
-    return bool(state_owners) or _owner(Path(file)) != user
+    return _owner(file) == user
 
 
 def _owner(path: Path) -> int | None:

@@ -4,6 +4,16 @@ Every command that changes the configuration reports through this module. `propo
 dry run, shows it, and then sends the real request. The `outcome` of a response is "not asked" after
 a dry run that would change something, or else a key of `OUTCOMES`. Only "unheard" comes from the
 command itself, when it loses contact with the node.
+
+The other fields of a response, which not every outcome has:
+
+- `changes`, `moves`, `releases`: the changed settings, and their predicted effects on resources.
+- `uncertain`: the systems for which that prediction may be wrong.
+- `refusals`: the objections, which only ``--force`` overrides. `doubts` are mere warnings.
+- `ignored`: the node-local settings that differ from the node's own, and are not applied.
+- `seen`: a token for the configuration against which the node has compared the file.
+- `missing`: the nodes that have not voted. `complaints` has their errors by ID, and `without_vote`
+  lists the nodes that may not vote yet.
 """
 
 from __future__ import annotations
@@ -49,6 +59,12 @@ WITHOUT_VOTE = (
 
 
 def add(subparsers: Any) -> None:
+    _add_apply(subparsers)
+    _add_diff(subparsers)
+    _add_config(subparsers)
+
+
+def _add_apply(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "apply",
@@ -68,6 +84,9 @@ def add(subparsers: Any) -> None:
     add_node(parser)
     add_answers(parser)
     parser.set_defaults(run=run)
+
+
+def _add_diff(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "diff",
@@ -82,6 +101,9 @@ def add(subparsers: Any) -> None:
     add_node(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=run, dry_run=True, force=False)
+
+
+def _add_config(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "config",

@@ -30,33 +30,41 @@ Amend = Callable[[argparse.Namespace, File], str | None]
 
 
 def add(subparsers: Any) -> None:
-    add_data_example = "flip data add ip 192.0.2.10"
-    remove_data_example = "flip data remove ip 192.0.2.10"
+    _add_data_commands(subparsers)
+    _add_server_commands(subparsers)
+    _add_revert_command(subparsers)
+
+
+def _add_data_commands(subparsers: Any) -> None:
+    add_example = "flip data add ip 192.0.2.10"
+    remove_example = "flip data remove ip 192.0.2.10"
     data = _add_command_group(
-        subparsers, "data", "add or remove data points", [add_data_example, remove_data_example]
+        subparsers, "data", "add or remove data points", [add_example, remove_example]
     )
     for name, amend, help, example in (
-        ("add", _add_data, "add data points to a system", add_data_example),
+        ("add", _add_data, "add data points to a system", add_example),
         (
             "remove",
             _remove_data,
             "release data points and remove them from a system",
-            remove_data_example,
+            remove_example,
         ),
     ):
         parser = _add_edit_command(data, name, help, amend, [example])
         parser.add_argument("system", metavar="SYSTEM", help="name of the system")
         parser.add_argument("data", metavar="DATA_POINT", nargs="+", help="such as a virtual IP")
+
+
+def _add_server_commands(subparsers: Any) -> None:
     add_example = "flip server add web4 192.0.2.4 --systems ip"
     remove_example = "flip server remove web4"
     server = _add_command_group(
         subparsers, "server", "add or remove a server", [add_example, remove_example]
     )
-    add_server(
-        _add_edit_command(
-            server, "add", "add a server, which joins when it starts", with_server, [add_example]
-        )
+    parser = _add_edit_command(
+        server, "add", "add a server, which joins when it starts", with_server, [add_example]
     )
+    add_server(parser)
     parser = _add_edit_command(
         server,
         "remove",
@@ -65,6 +73,9 @@ def add(subparsers: Any) -> None:
         [remove_example],
     )
     parser.add_argument("server", metavar="ID", help="ID of the server")
+
+
+def _add_revert_command(subparsers: Any) -> None:
     examples = ["flip revert", "flip revert 7 --dry-run"]
     parser = _add_edit_command(
         subparsers, "revert", "roll back to an earlier revision", None, examples
@@ -146,7 +157,8 @@ def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> i
     if problem:
         return invalid(args.command, problem)
     status = propose(args, file, answer.get("seen"), last=last)
-    if amend is with_server and status == 0 and not (args.dry_run or args.json):
+    is_server_add = amend is with_server
+    if is_server_add and status == 0 and not (args.dry_run or args.json):
         print(f"'flip invite {args.server}' prints what it needs to start.")
     return status
 
@@ -165,37 +177,35 @@ def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | 
     return None
 
 
-def _system_data(args: argparse.Namespace, file: File) -> tuple[list[Any], str | None]:
-    """Return the ``data`` list of the selected system, to be edited in place, and None.
-
-    If there is no such system, return an unrelated empty list and an error message.
-    """
+def _unknown_system(name: str, file: File) -> str | None:
+    """Return an error message if `file` has no system with this name."""
     systems = file.get("cluster", {}).get("system", {})
-    if args.system not in systems:
-        is_node = args.system in file["servers"]
-        problem = (
-            not_a_system(args.system) if is_node else f"there is no system {shown(args.system)}"
-        )
-        return [], f"{problem}{suggestion(args.system, systems)}"
-    data: list[Any] = systems[args.system]["data"]
-    return data, None
+    if name in systems:
+        return None
+    is_node = name in file["servers"]
+    problem = not_a_system(name) if is_node else f"there is no system {shown(name)}"
+    return f"{problem}{suggestion(name, systems)}"
 
 
 def _add_data(args: argparse.Namespace, file: File) -> str | None:
-    data, problem = _system_data(args, file)
+    if problem := _unknown_system(args.system, file):
+        return problem
+    data = file["cluster"]["system"][args.system]["data"]
     present = set(map(id_of, data))
     data.extend(datum for datum in dict.fromkeys(args.data) if datum not in present)
-    return problem
+    return None
 
 
 def _remove_data(args: argparse.Namespace, file: File) -> str | None:
-    data, problem = _system_data(args, file)
-    present = {*map(id_of, data)}
+    if problem := _unknown_system(args.system, file):
+        return problem
+    data = file["cluster"]["system"][args.system]["data"]
+    present = set(map(id_of, data))
     for datum in args.data:
-        if datum not in present and not problem:
+        if datum not in present:
             _note_missing(args, f"data point of {args.system}", datum, present)
     data[:] = [entry for entry in data if id_of(entry) not in args.data]
-    return problem
+    return None
 
 
 def with_server(args: argparse.Namespace, file: File) -> str | None:

@@ -10,7 +10,7 @@ import argparse
 import json
 import sys
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
 from flip.cli.changes import saved_key
@@ -31,6 +31,9 @@ from flip.config.parsing.encoding import UndecodableFile
 from flip.config.sections import key_file
 from flip.control import client
 from flip.errors import NotWritten
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 ATTEMPTS = 3  # to read the committed key while the configuration changes
 
@@ -92,26 +95,41 @@ def _save(args: argparse.Namespace) -> int:
     """Write the key of the running node, or that on standard input, to this host's files."""
     if args.dry_run:
         return invalid("key", "--save has no --dry-run; 'flip key --show' prints the key")
-    if args.stdin:
-        if args.socket is not None:
-            return invalid("key", "--stdin contacts no node; specify its file with -c")
-        try:
-            # One byte more than the limit, so that `parse` can refuse what is too long.
-            content = sys.stdin.buffer.read(key_file.MAX_SIZE + 1) if sys.stdin else b""
-            keys = key_file.parse(content)
-        except (UndecodableFile, ValueError):
-            return invalid("key", "expected a key on standard input, as 'flip keygen' prints it")
-        file = args.config or paths.SYSTEM_FILE
-        reader = service_account()
-        loaded_key_file = None
-    else:
-        socket = control_socket(args)
-        answer = _confirmed_config(socket)
-        keys = key_file.listed(answer["file"]["key"])
-        loaded_key_file = answer.get("key_file")
-        file = args.config or client.request(socket, "status")["config"]["path"]
-        socket_stat = socket.stat()  # the socket belongs to the node's account
-        reader = Account(socket_stat.st_uid, socket_stat.st_gid)
+    return _save_from_stdin(args) if args.stdin else _save_from_node(args)
+
+
+def _save_from_stdin(args: argparse.Namespace) -> int:
+    if args.socket is not None:
+        return invalid("key", "--stdin contacts no node; specify its file with -c")
+    try:
+        # One byte more than the limit, so that `parse` can refuse what is too long.
+        content = sys.stdin.buffer.read(key_file.MAX_SIZE + 1) if sys.stdin else b""
+        keys = key_file.parse(content)
+    except (UndecodableFile, ValueError):
+        return invalid("key", "expected a key on standard input, as 'flip keygen' prints it")
+    file = args.config or paths.SYSTEM_FILE
+    return _write_key(args, file, keys, service_account(), loaded_key_file=None)
+
+
+def _save_from_node(args: argparse.Namespace) -> int:
+    socket = control_socket(args)
+    answer = _confirmed_config(socket)
+    keys = key_file.listed(answer["file"]["key"])
+    file = args.config or client.request(socket, "status")["config"]["path"]
+    socket_stat = socket.stat()  # the socket belongs to the node's account
+    reader = Account(socket_stat.st_uid, socket_stat.st_gid)
+    return _write_key(args, file, keys, reader, loaded_key_file=answer.get("key_file"))
+
+
+def _write_key(
+    args: argparse.Namespace,
+    file: str | Path,
+    keys: Sequence[str],
+    reader: Account | None,
+    *,
+    loaded_key_file: str | None,
+) -> int:
+    """Save the keys for the node that `file` configures and that runs as `reader`; report where."""
     path = or_exit(lambda: saved_key.save(Path(file).absolute(), keys, reader, loaded_key_file))
     print(json.dumps({"path": str(path)}, indent=2) if args.json else f"Saved the key in {path}.")
     return 0
@@ -150,20 +168,25 @@ def _rotate(args: argparse.Namespace) -> int:
         latest = client.request(control_socket(args), "config")
         if latest["file"]["key"] != answer["file"]["key"]:
             # A second rotation would displace the key that the hosts' files still have.
-            # Report a conflict instead, with the fields that the node's answer would have.
-            no_changes: dict[str, Any] = {
-                "changes": [],
-                "moves": [],
-                "releases": [],
-                "uncertain": [],
-            }
-            conflict = {"outcome": "overtaken", "revision": latest["revision"], "ignored": []}
-            return report_outcome(args, no_changes | conflict)
+            return report_outcome(args, _conflict(latest["revision"]))
         answer = latest
     if status == 0 and not (args.dry_run or args.json):
         print("Run 'flip key --save' on every host: a node that loses its state needs the new key.")
         print("'flip key --drop' then revokes the old one.")
     return status
+
+
+def _conflict(revision: int) -> dict[str, Any]:
+    """Return the answer that a node gives if `revision` has overtaken a change."""
+    return {
+        "changes": [],
+        "moves": [],
+        "releases": [],
+        "uncertain": [],
+        "outcome": "overtaken",
+        "revision": revision,
+        "ignored": [],
+    }
 
 
 def _drop(args: argparse.Namespace) -> int:

@@ -2,6 +2,9 @@
 
 A *schedule* is all that determines a run: the cluster's settings, the seed, the duration and the
 faults.
+
+`settings` is always the JSON value of a configuration. `simulated` returns a copy in which each
+server has its own machine, and `configured` loads one into a `Config`, as a node would.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ NOT_WITH_SCHEDULE = {
 class SimulationInput:
     """A schedule and the function that runs it.
 
-    :ivar source: a description of the placement used; None for a schedule file.
+    :ivar source: a settings of the placement used; None for a schedule file.
     """
 
     schedule: Schedule
@@ -75,22 +78,27 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
         args.config = str(default_file())
     if args.config is None:
         raise UnusableOption("specify a configuration (-c FILE) or a schedule (--schedule FILE)")
+    return _from_options(args)
+
+
+def _from_options(args: argparse.Namespace) -> SimulationInput:
+    """Build the input from the configuration of ``-c`` and the faults on the command line."""
     # The file's node ID and this host's capabilities do not matter in a simulation.
     # With --nodes, the committed placement would not fit the servers.
-    loaded, description, source = load_placed(args, file_only=args.nodes is not None)
+    loaded, settings, source = load_placed(args, file_only=args.nodes is not None)
     if args.nodes is not None:
-        description = _grown(description, args.nodes)
-    description = simulated(description)  # gives each server its own machine
+        settings = _grown(settings, args.nodes)
+    settings = simulated(settings)
     faults = _faults(args.faults or ())
-    files = _files(faults, loaded, description["servers"], args.nodes)
+    files = _files(faults, loaded, settings["servers"], args.nodes)
     duration = _duration(args.duration, faults)
-    config = configured(description)
+    config = configured(settings)
     applied_configs = {name: configured(file) for name, file in files.items()}
-    check(faults, config, duration, applied_configs)  # raises `BadFault`
+    check(faults, config, duration, applied_configs)  # that each fault fits the cluster and the run
     seed = SEED if args.seed is None else args.seed
     default_owners = {name: system.homes for name, system in loaded.systems.items() if system.homes}
     schedule = Schedule(
-        description, seed, duration, tuple(map(str, faults)), files=files, homes=default_owners
+        settings, seed, duration, tuple(map(str, faults)), files=files, homes=default_owners
     )
     for stage in (config, *applied_configs.values()):
         _check_work(schedule, stage, args.repeat or 1)
@@ -99,15 +107,15 @@ def read_input(args: argparse.Namespace) -> SimulationInput:
     return SimulationInput(schedule, play, source)
 
 
-def _grown(description: Mapping[str, Any], nodes: int) -> Mapping[str, Any]:
+def _grown(settings: Mapping[str, Any], nodes: int) -> Mapping[str, Any]:
     """Return the settings of the cluster with servers added, up to a total of `nodes`."""
-    servers = len(description["servers"])
+    servers = len(settings["servers"])
     if not servers <= nodes <= MOST_NODES:
         raise UnusableOption(
             f"--nodes {nodes}: expected a number from {servers} (the configured"
             f" servers) to {MOST_NODES}"
         )
-    return scaled(description, nodes)
+    return scaled(settings, nodes)
 
 
 def _check_numbers(args: argparse.Namespace) -> None:
@@ -189,15 +197,15 @@ def _files(
     if applied and nodes is not None:
         raise UnusableOption("--apply cannot be used with --nodes: its file lacks the new nodes")
     files: dict[str, Mapping[str, Any]] = {}
-    seen_servers = dict(servers)
+    seen_servers = dict(servers)  # of all files so far; each keeps its first simulated address
     for fault in sorted(applied, key=lambda fault: fault.span.begin):
         if not Path(fault.file).exists():
             raise UnusableOption(f"--{fault}: there is no file {shown(fault.file)}")
-        after, description = load_cluster(fault.file, environ={})
-        # Refuse a change that needs a restart. A new key needs none: a revision rotates it safely.
+        after, settings = load_cluster(fault.file, environ={})
+        # `follow` raises if the change needs a restart. A new key needs none, so it is left out.
         follow(replace(before, keys=after.keys), after)
         before = after
-        files[fault.file] = simulated(description, seen_servers)
+        files[fault.file] = simulated(settings, seen_servers)
         seen_servers = files[fault.file]["servers"] | seen_servers
     return files
 

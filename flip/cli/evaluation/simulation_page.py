@@ -1,6 +1,13 @@
 """Human-readable output of ``flip simulate``: progress, one run, or statistics of many.
 
 `Answers` holds the results of one run, and `RepeatedRuns` their distributions over many seeds.
+
+The results of a data point are intervals of these kinds:
+
+- `gaps`: it has no live owner. `nowhere`: no machine serves it, with or without a running flip.
+- `unanswered`: the machine that receives its clients' traffic does not serve it.
+- `together`: it has two owners that reach each other. `apart`: two that do not (split brain).
+- `leftover`: a machine on which flip does not run serves it, in addition to an owner.
 """
 
 from __future__ import annotations
@@ -44,6 +51,31 @@ TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "LEFTOVER": lambda point: point.leftover,
 }
 
+# The row headings of `show_spreads`, by the name of the result: for each failure, for each data
+# point, and for the whole cluster.
+FAILURE = {
+    "suspected": "first suspected",
+    "down": "first down",
+    "down_everywhere": "down everywhere",
+    "back": "rejoined",
+}
+DATA = {
+    "longest_gap": "no owner for",
+    "longest_unanswered": "no answer for",
+    "together": "two owners",
+    "apart": "split brain",
+    "leftover": "leftover",
+}
+CLUSTER = {
+    "longest_gap": "longest time without a live owner",
+    "longest_unanswered": "longest time without an answer to clients",
+    "longest_together": "longest time with two connected owners",
+    "moves": "moves",
+    "unnecessary": "unnecessary moves",
+    "false_suspicions": "live nodes falsely suspected",
+    "false_downs": "live nodes falsely declared down",
+}
+IN_SECONDS = ("longest_gap", "longest_unanswered", "longest_together")
 
 BAR_DELAY = 1.0  # seconds before the bar appears
 PACE = 0.1  # seconds between updates of the bar
@@ -195,22 +227,21 @@ def _show_verdict(page: Page, answers: Answers) -> None:
 
 def show_spreads(page: Page, spreads: RepeatedRuns, runs: Sequence[Answers]) -> None:
     """Print the median, p95 and maximum of each result over many runs."""
-    for title, groups, questions in (
+    for title, groups, headings in (
         ("FAILURE", spreads.failures, FAILURE),
         ("DATA POINT", spreads.data, DATA),
     ):
         if groups:
-            _show_groups(page, title, groups, questions)
+            _show_groups(page, title, groups, headings)
     rows: list[Row] = [["PER RUN", "MEDIAN", "P95", "MAX"]]
-    # A "question" is the name of one result, such as "moves".
-    for question, name in CLUSTER.items():
-        distribution = spreads.cluster[question]
-        as_text = _seconds if question in IN_SECONDS else _count
+    for result, name in CLUSTER.items():
+        distribution = spreads.cluster[result]
+        as_text = _seconds if result in IN_SECONDS else _count
         rows.append(
             [name, *map(as_text, (distribution.median, distribution.p95, distribution.max))]
         )
-    for question, name in (("packets", "datagrams"), ("bytes", "bytes")):
-        by_node = [spread[question] for spread in spreads.traffic.values()]
+    for result, name in (("packets", "datagrams"), ("bytes", "bytes")):
+        by_node = [spread[result] for spread in spreads.traffic.values()]
         rows.append([f"{name} a node sends per second", *map(_count, _highest(by_node))])
     page.table(rows)
     page.line()
@@ -235,52 +266,26 @@ def _show_seeds(page: Page, runs: Sequence[Answers]) -> None:
         )
 
 
-# The row headings of `show_spreads`, by the name of the result.
-FAILURE = {
-    "suspected": "first suspected",
-    "down": "first down",
-    "down_everywhere": "down everywhere",
-    "back": "rejoined",
-}
-DATA = {
-    "longest_gap": "no owner for",
-    "longest_unanswered": "no answer for",
-    "together": "two owners",
-    "apart": "split brain",
-    "leftover": "leftover",
-}
-CLUSTER = {
-    "longest_gap": "longest time without a live owner",
-    "longest_unanswered": "longest time without an answer to clients",
-    "longest_together": "longest time with two connected owners",
-    "moves": "moves",
-    "unnecessary": "unnecessary moves",
-    "false_suspicions": "live nodes falsely suspected",
-    "false_downs": "live nodes falsely declared down",
-}
-IN_SECONDS = ("longest_gap", "longest_unanswered", "longest_together")
-
-
 def _show_groups(
     page: Page,
     title: str,
     groups: Mapping[str, Mapping[str, AnswerDistribution]],
-    questions: Mapping[str, str],
+    headings: Mapping[str, str],
 ) -> None:
     """Print a table of statistics, for the groups with the highest maximum.
 
     :param groups: for each failure or data point, the distribution of each result.
-    :param questions: the row heading of each result to print.
+    :param headings: the row heading of each result to print.
     """
     rows: list[Row] = [[title, "", "MEDIAN", "P95", "MAX", "RUNS"]]
     worst = sorted(groups, key=lambda name: -_maximum(groups[name].values()))[:MOST_POINTS]
     shown = [name for name in groups if name in worst]  # in their original order
-    first_question = next(iter(questions))
+    first_result = next(iter(headings))
     for name in shown:
         label = name  # only in the first row of the group
-        for question, heading in questions.items():
-            spread = groups[name][question]
-            if not spread.max and question != first_question:
+        for result, heading in headings.items():
+            spread = groups[name][result]
+            if not spread.max and result != first_result:
                 continue  # never occurred in any run
             times = map(_seconds, (spread.median, spread.p95, spread.max))
             rows.append([label, heading, *times, f"{spread.count} of {spread.runs}"])

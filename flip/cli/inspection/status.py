@@ -6,7 +6,11 @@ Fields that older nodes lack are read with `get`. Some fields have other names t
 - `in_touch` means that the node has quorum, and `settled` that it is ready.
 - A member's `state` is the failure detector's verdict, and its `status` is what it reports itself.
 - `standing` is the eligibility state for one system, and `datum` the ID of a data point.
-- `guard` is the lease watchdog.
+- `guard` is the lease watchdog, and its `armed` the number of data points that it protects.
+- A system's `grants` are the leases that this node holds; None unless the system is exclusive. A
+  lease expires in `left` seconds, its release starts in `lets_go` seconds, and `permitted` says
+  whether the resource may still be active.
+- `voting` has the grants that this node has issued. Each is reserved for another `kept` seconds.
 
 With a NAME, the command sends the request ``where`` instead, and `show_owners` prints the answer.
 """
@@ -396,7 +400,7 @@ def _roles(status: Status, system: str) -> str:
 
 
 def show_addresses(status: Mapping[str, Any], page: Page) -> None:
-    """Print a summary line per system with units or addresses, and a line per address problem."""
+    """Print each system's units, addresses and address problems, and then the muted VIPs."""
     for name, system in status["systems"].items():
         if units := system.get("units"):
             where = "on this node" if system["held"] else "when it takes over"
@@ -404,19 +408,7 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
         managed = system["addresses"]  # by data point; None unless flip itself sets the VIPs
         if not managed:
             continue
-        assigned = [entry for entry in managed.values() if entry["interface"] is not None]
-        if assigned:
-            interfaces = ", ".join(sorted({entry["interface"] for entry in assigned}))
-            # "left" is the time until the kernel removes the addresses; None if it never does.
-            lifetimes = [entry["left"] for entry in assigned if entry["left"] is not None]
-            lease = (
-                f"; if flip dies, the kernel removes them in {min(lifetimes):.1f} s"
-                if lifetimes
-                else ""
-            )
-            points = quantity(len(assigned), "data point")
-            text = f"addresses of {points} are on {interfaces}{lease}"
-            page.paragraph(Cell(f"{name}:"), text)
+        _show_assigned(name, managed, page)
         _show_verified(name, managed, page)
         _show_address_problems(name, managed, page)
     if muted := status.get("muted"):
@@ -424,6 +416,20 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
 
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
         page.paragraph(Cell("muted:", "red"), text)
+
+
+def _show_assigned(name: str, managed: Mapping[str, Any], page: Page) -> None:
+    """Print on which interfaces this host has a system's VIPs, and when the first would expire."""
+    assigned = [entry for entry in managed.values() if entry["interface"] is not None]
+    if not assigned:
+        return
+    interfaces = ", ".join(sorted({entry["interface"] for entry in assigned}))
+    text = f"addresses of {quantity(len(assigned), 'data point')} are on {interfaces}"
+    # "left" is the time until the kernel removes the addresses; None if it never does.
+    lifetimes = [entry["left"] for entry in assigned if entry["left"] is not None]
+    if lifetimes:
+        text += f"; if flip dies, the kernel removes them in {min(lifetimes):.1f} s"
+    page.paragraph(Cell(f"{name}:"), text)
 
 
 def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:

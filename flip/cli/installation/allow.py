@@ -26,6 +26,9 @@ from flip.errors import NotAllowed
 from flip.unit_names import LONGEST_NAME, ORDERING_TARGET
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from flip.config.parsing.document import Document
     from flip.units.permissions import Permissions
     from flip.units.systemd import Systemd
 
@@ -73,9 +76,9 @@ def run(args: argparse.Namespace) -> int:
     # With options, only these permissions change. Without, the configuration determines them all.
     is_explicit = bool(args.units or args.watchdog) or args.script_users is not None
     revokes_users = args.script_users is False
-    configs: list[Config] = []
-    if not is_explicit or (revokes_users and os.path.exists(args.config)):
-        configs = or_exit(lambda: _local_configs(args.config, args.id))
+    # The configuration also shows whether a system still needs the permission that is revoked.
+    reads_config = not is_explicit or (revokes_users and os.path.exists(args.config))
+    configs = or_exit(lambda: _local_configs(args.config, args.id)) if reads_config else []
     with_users = _systems_with_users(configs)
     if with_users and revokes_users:
         raise NotAllowed(f"The system {with_users[0]} still sets 'user'; remove that first.")
@@ -131,19 +134,27 @@ def _local_configs(path: str, id: str | None) -> list[Config]:
     :raises ConfigError: the file is invalid, or has no server for this host.
     """
     from flip.cli.committed import local_configs
-    from flip.config.identity import is_local
     from flip.config.loading import from_document, read_document
 
     document = read_document(path)
-    servers = document.value.get("servers")
-    first_id = next(iter(servers), None) if isinstance(servers, dict) else None
-    any_id = id or document.value.get("id") or first_id  # each gives the same list of servers
-    cluster = from_document(path, document, any_id, needs_socket=False)
-    local_ids = [server.id for server in cluster.servers.values() if is_local(server.ip)]
+    local_ids = _local_ids(path, document, id)
     # For an ID of None, the loader identifies this host as usual, or reports that it cannot.
     ids: Iterable[str | None] = [id] if id or not local_ids else local_ids
     configs = [from_document(path, document, node, needs_socket=False) for node in ids]
     return [*configs, *local_configs(path, document.value)]
+
+
+def _local_ids(path: str, document: Document, id: str | None) -> list[str]:
+    """Return the IDs of a file's servers whose addresses this host has."""
+    from flip.config.identity import is_local
+    from flip.config.loading import from_document
+
+    # The file can be loaded only as a node, but each gives the same list of servers.
+    servers = document.value.get("servers")
+    first_id = next(iter(servers), None) if isinstance(servers, dict) else None
+    any_id = id or document.value.get("id") or first_id
+    cluster = from_document(path, document, any_id, needs_socket=False)
+    return [server.id for server in cluster.servers.values() if is_local(server.ip)]
 
 
 def allow(
@@ -175,14 +186,7 @@ def allow(
         raise NotAllowed(f"{ROOT / permissions.POLKIT_RULE}: {error}. Delete it.") from error
     # `verbs` has the permitted systemd actions, such as "start", by unit.
     verbs, problems = resolution.resolve(systemd, units)
-    unlisted = before.units.keys() - verbs.keys()
-    # A unit that still runs stays allowed, or flip could not stop it.
-    retained = before.units if keep else resolution.running(systemd, unlisted)
-    for name in retained:
-        # Of the old and the new list of permitted verbs, the longer one allows more.
-        verbs[name] = max(verbs.get(name, ()), before.units[name], key=len)
-        if not keep:
-            say(f"  {name} stays allowed while it runs; repeat 'flip allow' after it has stopped")
+    verbs |= _retained(systemd, before, verbs, say, keep=keep)
     if device is not None:
         device = os.path.realpath(device)
         if not permissions.DEVICE.fullmatch(device):
@@ -207,6 +211,32 @@ def allow(
     return after
 
 
+def _retained(
+    systemd: Systemd,
+    before: Permissions,
+    verbs: Mapping[str, tuple[str, ...]],
+    say: Callable[[str], None],
+    *,
+    keep: bool,
+) -> dict[str, tuple[str, ...]]:
+    """Return the verbs of the units that were allowed before, and stay so.
+
+    With `keep`, these are all. Otherwise, they are those that `verbs` omits but that still run,
+    because flip could not stop them.
+    """
+    from flip.units import resolution
+
+    unlisted = before.units.keys() - verbs.keys()
+    retained = {}
+    names = before.units if keep else resolution.running(systemd, unlisted)
+    for name in names:
+        # Of the old and the new list of permitted verbs, the longer one allows more.
+        retained[name] = max(verbs.get(name, ()), before.units[name], key=len)
+        if not keep:
+            say(f"  {name} stays allowed while it runs; repeat 'flip allow' after it has stopped")
+    return retained
+
+
 def _advise_restart(
     systemd: Systemd, before: Permissions, after: Permissions, say: Callable[[str], None]
 ) -> None:
@@ -228,16 +258,16 @@ def _changes(before: Permissions, after: Permissions) -> Iterator[str]:
     yield from (f"+ {new[name]}" for name in sorted(new) if new[name] != old.get(name))
 
 
-def _described(permissions: Permissions) -> Iterator[tuple[str, str]]:
+def _described(granted: Permissions) -> Iterator[tuple[str, str]]:
     """Yield the name and the description of each permission."""
-    for name, verbs in permissions.units.items():
+    for name, verbs in granted.units.items():
         action = "start and stop" if "start" in verbs else "stop"
         is_template = "@." in name
         target = f"every instance of {name}" if is_template else name
         yield name, f"{action} {target}"
-    if permissions.device is not None:
-        yield permissions.device, f"open {permissions.device}, which can reset this host"
-    if permissions.script_users:
+    if granted.device is not None:
+        yield granted.device, f"open {granted.device}, which can reset this host"
+    if granted.script_users:
         yield "--script-users", SCRIPT_USERS
 
 
@@ -266,12 +296,12 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
         setup.call("systemctl", "start", "--no-block", ORDERING_TARGET)
 
 
-def _ineffective(systemd: Systemd, permissions: Permissions) -> Collection[str]:
+def _ineffective(systemd: Systemd, granted: Permissions) -> Collection[str]:
     """Wait until polkit applies the rule, and return the problem if it does not."""
     from flip.units import resolution
 
     deadline = time.monotonic() + PATIENCE
-    startable = (name for name, verbs in permissions.units.items() if "start" in verbs)
+    startable = (name for name, verbs in granted.units.items() if "start" in verbs)
     for name in resolution.loaded(systemd, startable):
         while not systemd.may_control(name):
             if time.monotonic() > deadline:

@@ -157,7 +157,8 @@ def _validate_start(path: str, config: Config) -> None:
     from flip.consensus.revision import decode
 
     try:
-        state = stored(path, config.state_dir, fresh=str)  # only reading, so new state needs no ID
+        # `fresh` makes the ID of a new state. That is never written here, so "" will do.
+        state = stored(path, config.state_dir, fresh=str)
     except ConfigError:
         return  # unreadable state says nothing about the file
     if not state.number:
@@ -168,7 +169,7 @@ def _validate_start(path: str, config: Config) -> None:
         return  # the state may be that of a different cluster
     host = LocalHost(path)
     try:
-        starting(host, host.read(), config.id, state)
+        starting(host, host.read(), config.id, state)  # as the daemon does; only errors matter
     except ConfigError as error:
         context = f"with revision {state.number}, which {config.id} would start from"
         problems = (
@@ -182,14 +183,15 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     from flip.reconfiguration.inspection import with_units
     from flip.units.hazards import hazards
 
-    systemd = Systemd()
-    if with_units(config):
+    systems = with_units(config)  # this node's systems that have units
+    systemd = Systemd()  # permissions are tested as the service's user, if this is root
+    if systems:
         with suppress(SystemdUnavailable):  # `unit_faults` reports it
             systemd = systemd.as_service()
     faults = unit_faults(config, systemd, permissions=True)
     # For an absent unit, `_validate_units` raises an error instead.
     yield from (issue for issue, fault in faults if not fault.absent)
-    for name, text in hazards(Systemd(), with_units(config)):
+    for name, text in hazards(Systemd(), systems):  # as this user, not as the service's
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
 
 
@@ -277,7 +279,9 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
             yield ValidationIssue(("cluster", "system", name, "config", "interface"), message)
         if sets_addresses(system):
             yield from _unmanaged_addresses(system)
-    for rejection in rejections(host, config, config, [system for system, _ in detected.values()]):
+    systems = [system for system, _ in detected.values()]  # with their detected interfaces
+    # The addresses that the kernel would reject; no change is under review, so before is after.
+    for rejection in rejections(host, before=config, after=config, systems=systems):
         message = f"this host cannot serve {few(rejection.data)}: {rejection.reason}"
         yield ValidationIssue(("cluster", "system", rejection.system, "data"), message)
 

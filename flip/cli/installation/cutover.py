@@ -32,8 +32,11 @@ from flip.errors import (
 from flip.plurals import portion
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from flip.config import Config
     from flip.cutover.daemons import ManagedDaemon
+    from flip.cutover.host import LinuxHost
     from flip.cutover.peers import CutoverPeers
     from flip.cutover.preflight import CutoverScope
     from flip.cutover.procedure import Cutover
@@ -122,7 +125,8 @@ def _command(text: str) -> list[str]:
 
 
 def _positive(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and 0 < int(text) < 65536):
+    """Parse a port, or a timeout, for which the same range is ample."""
+    if not (text.isascii() and text.isdigit() and 0 < int(text) <= _HIGHEST_PORT):
         raise argparse.ArgumentTypeError(f"expected an integer from 1 to 65535, not {text!r}")
     return int(text)
 
@@ -131,7 +135,7 @@ def run(args: argparse.Namespace) -> int:
     from flip.cutover.checklist import Checklist
     from flip.cutover.host import LinuxHost
     from flip.cutover.preflight import CutoverScope
-    from flip.cutover.procedure import Cutover, vet
+    from flip.cutover.procedure import Cutover
 
     if sys.platform != "linux" or os.geteuid() != 0:
         raise CutoverFailed("It needs root on Linux. Run it with sudo.")
@@ -164,13 +168,8 @@ def run(args: argparse.Namespace) -> int:
     with closing(peers.sock):
         host = LinuxHost(peers.sock)
         try:
-            if args.check:
-                acquires_first = check()
-            else:  # `vet` runs the check, and stops the commands on the other hosts if it fails
-                acquires_first = vet(check, peers, host, time.monotonic, refused=_refused)
+            acquires_first = _run_check(check, peers, host, alone=args.check)
         except FlipError as error:
-            if args.check:  # otherwise, `vet` has printed it
-                _refused(error)
             return BAD_CONFIGURATION if isinstance(error, ConfigError) else REFUSED
         if already_done:
             _report(f"{new.name} has already replaced {old.name}, and holds {vip_count} here.")
@@ -198,6 +197,25 @@ def run(args: argparse.Namespace) -> int:
             return NOT_ROLLED_BACK
     _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {vip_count} here.")
     return _make_permanent(old, new)
+
+
+def _run_check(
+    check: Callable[[], bool], peers: CutoverPeers, host: LinuxHost, *, alone: bool
+) -> bool:
+    """Return the result of `check`. If it fails, also stop the commands on the other hosts.
+
+    :param alone: whether no other host is involved, as with ``--check``.
+    :raises FlipError: the check has failed. The reason has been printed.
+    """
+    from flip.cutover.procedure import vet
+
+    if not alone:
+        return vet(check, peers, host, time.monotonic, refused=_refused)
+    try:
+        return check()
+    except FlipError as error:
+        _refused(error)
+        raise
 
 
 def _flip_unit(args: argparse.Namespace, config: Config) -> tuple[str | None, bool]:

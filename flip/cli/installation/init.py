@@ -168,7 +168,9 @@ def _check_leases(config: Config) -> None:
     """Refuse an invitation from a host whose watchdog device is faster than this host's."""
     from flip.consensus.host import LocalHost
 
-    for name, reason in LocalHost(str(config.path)).short_leases(config).items():
+    reasons = LocalHost(str(config.path)).short_leases(config)  # by system
+    if reasons:
+        name, reason = next(iter(reasons.items()))
         raise UnusableOption(
             f"the lease of {name} is too short for this host, because {reason}; move flip.json and"
             " flip.key away on the other hosts, and repeat the first 'flip init' on this one. If"
@@ -388,19 +390,23 @@ def _reviewed_scripts(config: Config) -> list[str]:
             problems += (finding.message for finding in script_review.unwanted_starts(argv))
             remarks += script_review.remarks(script_effects.effects(argv), notifies=True)
     if stopping_checks and unmoved_systems:
-        problems.append(
-            f"on this host, the {stopping_checks[0]} stops keepalived, which moved all VIPs, but"
-            " its failure would not make this node unhealthy for"
-            f" {', '.join(sorted(unmoved_systems))}. Import"
-            " again on this host, and replace the files on the others"
-        )
+        problems.append(_lost_failover(stopping_checks[0], unmoved_systems))
     if problems:
         raise UnusableOption("; ".join(map(escape_line, dict.fromkeys(problems))))
     return [escape_line(f"{report.heading(note)}: {note.text}") for note in report.merged(remarks)]
 
 
+def _lost_failover(check_title: str, systems: set[str]) -> str:
+    """Describe a check that moved all VIPs under keepalived, but would not move these systems."""
+    return (
+        f"on this host, the {check_title} stops keepalived, which moved all VIPs, but its failure"
+        f" would not make this node unhealthy for {', '.join(sorted(systems))}. Import again on"
+        " this host, and replace the files on the others"
+    )
+
+
 def write(config: Config, files: Mapping[Path, str]) -> None:
-    """Create the files.
+    """Create the files of a new node, given the text of each.
 
     :raises NotWritten: they cannot be written, or the node would not use them.
     """

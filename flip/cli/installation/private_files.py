@@ -80,7 +80,7 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
 
     The file keeps its owner. Others lose their access, and `reader` gets it through its group.
 
-    :raises OSError: it cannot be written, and is unchanged.
+    :raises OSError: it cannot be written, and is unchanged unless only the final sync has failed.
     """
     path = Path(os.path.realpath(path))
     try:

@@ -19,6 +19,7 @@ from flip.cli.page import lasted
 from flip.control import client
 
 REQUEST = ("system", "datum", "force", "seconds")  # the arguments that are sent to the node
+_NOT_SAVED = 1  # exit status, with the warning `FORGOTTEN`
 NOT_OWNER = (
     "Warning: this node serves none of that. The owner still reacts to failures; to prevent that,"
     " run the command there."
@@ -108,6 +109,7 @@ def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("datum", metavar="DATA_POINT", help="the data point to release")
 
 
+# The commands, by name. `done` is empty in those that have a `formatter`.
 ORDERS = {
     "reload": NodeCommand(
         help="commit the edits in a node's configuration file",
@@ -207,7 +209,8 @@ def run(name: str, args: argparse.Namespace) -> int:
         print(command.formatter(answer))
     else:
         print(command.done.format(**given, scope=scope))
-    if command.lasts and not answer:
+    may_be_lost = command.lasts and not answer  # the node could not store the change
+    if may_be_lost:
         print(FORGOTTEN, file=sys.stderr)
-        return 1
+        return _NOT_SAVED
     return wait_for_drain(path, args.system) if given.get("wait") else 0
