@@ -76,14 +76,14 @@ class Handovers:
         self._config = config
         self._clock = clock
         self._losses = losses
-        # By system and data point: when it was added, plus the time for a release that it awaits.
+        # By system and added data point: when its acquisition can begin. That is in the future if
+        # a different data point must release its resource first.
         self._added: dict[str, dict[str, float]] = {}
         self._reconfigured: dict[str, float] = {}  # by system: when it or its servers last changed
         self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
         self._activated = _NEVER  # when a running member last changed its configuration
-        # By member: when it returned, or its `_placement_inputs` changed. This has nothing to do
-        # with role checks.
-        self._role_changed: dict[str, float] = {}
+        # By member: when it returned, or its `_placement_inputs` changed.
+        self._inputs_changed: dict[str, float] = {}
         # By member: when its run began or joined, or its configuration changed.
         self._started = {config.id: clock.seconds()}
         # By system, data point and owner: the beginning of each release that the last run saw.
@@ -98,14 +98,14 @@ class Handovers:
             for datum, loss in losses.items()
             if loss.since == STILL_HELD and loss.began > _NEVER
         )
-        return HandoversMemory(tuple(releases), tuple(self._role_changed.items()))
+        return HandoversMemory(tuple(releases), tuple(self._inputs_changed.items()))
 
     def resume(self, memory: HandoversMemory) -> None:
         """Give no release or peer more time because this node has restarted."""
         self._inherited_releases = {
             (name, datum, owner): at for name, datum, owner, at in memory.releases
         }
-        self._role_changed = dict(memory.turned)
+        self._inputs_changed = dict(memory.turned)
         self._resumed = self._clock.seconds()
 
     def remembers(self, system: str, owner: str) -> bool:
@@ -115,23 +115,28 @@ class Handovers:
     def _began(self, system: str, datum: str, loss: OwnerLoss) -> float:
         """Return when a release began; the previous run may have seen it first."""
         if loss.began > self._resumed + RESTART_GRACE:
-            return loss.began  # a later release
+            return loss.began  # noticed so long after the restart that it counts as a new release
         return min(loss.began, self._inherited_releases.get((system, datum, loss.owner), math.inf))
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
-        returned = change.state.present and not change.state_before.present
-        resuming = self._clock.seconds() < self._resumed + RESTART_GRACE
-        familiar = resuming and change.record_before is None  # the previous run knew this peer
-        role_differs = _placement_inputs(change.record) != _placement_inputs(change.record_before)
-        if returned or (role_differs and not familiar):
-            self._role_changed[change.member] = self._clock.seconds()
+        if self._affects_placement(change):
+            self._inputs_changed[change.member] = self._clock.seconds()
         before = change.record_before
         after = change.record
         if after is not None and _starts(before, after):
             self._started[change.member] = self._clock.seconds()
             if before is not None and before.boot == after.boot:  # so its configuration changed
                 self._activated = self._clock.seconds()
+
+    def _affects_placement(self, change: Change) -> bool:
+        """Return whether a member has returned, or its `_placement_inputs` have changed."""
+        if change.state.present and not change.state_before.present:
+            return True
+        just_restarted = self._clock.seconds() < self._resumed + RESTART_GRACE
+        if just_restarted and change.record_before is None:
+            return False  # its record is new only to this run
+        return _placement_inputs(change.record) != _placement_inputs(change.record_before)
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration."""
@@ -144,12 +149,12 @@ class Handovers:
         for name, system in config.systems.items():
             old = before.systems.get(name)
             added_earlier = added.get(name, {})
-            # Keep the earlier additions that remain, and add the data points that are new.
-            self._added[name] = {
-                datum: added_earlier.get(datum, now + waits.get((name, datum), 0.0))
-                for datum in system.data
-                if datum in added_earlier or old is None or datum not in old.points
-            }
+            self._added[name] = {}
+            for datum in system.data:
+                if datum in added_earlier:
+                    self._added[name][datum] = added_earlier[datum]
+                elif old is None or datum not in old.points:
+                    self._added[name][datum] = now + waits.get((name, datum), 0.0)
             if system != old or config.servers_of(name) != before.servers_of(name):
                 self._reconfigured[name] = now
             if old is not None and old.type not in ONE_OWNER and system.type in ONE_OWNER:
@@ -172,7 +177,7 @@ class Handovers:
             moving=self._moving(system, cutoff),
             releasing=releasing,
             overtaken=frozenset(overtaken),
-            arriving=frozenset(id for id, at in self._role_changed.items() if at > cutoff),
+            arriving=frozenset(id for id, at in self._inputs_changed.items() if at > cutoff),
             reconfigured=self._reconfigured.get(system.name, _NEVER) > cutoff,
             overdue=frozenset(overdue),
             starting=frozenset(id for id, at in self._started.items() if at > cutoff),
@@ -188,10 +193,11 @@ class Handovers:
         added = self._added.get(system.name, {})
         moving: dict[str, str | None] = {datum: None for datum, at in added.items() if at > cutoff}
         for datum, loss in self._losses.get(system.name, {}).items():
-            moving.pop(datum, None)
+            moving.pop(datum, None)  # it has had an owner, so only its loss counts
             reason = _reason(loss)
-            ended_recently = loss.since is not None and cutoff < loss.since < STILL_HELD
-            if ended_recently and reason in PLANNED:
+            if loss.since is None or loss.since == STILL_HELD:
+                continue  # it ended at an unknown time, or has not ended
+            if loss.since > cutoff and reason in PLANNED:
                 moving[datum] = None if reason in REQUESTED else loss.owner
         return moving
 

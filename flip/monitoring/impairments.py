@@ -12,12 +12,15 @@ from flip.alarms import AlarmCode
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.monitoring.parts import NodeParts
+from flip.reconciler.holding import Holding
 from flip.reconciler.starts import UnconfirmedStart
 from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.impairments import Defects, Impairments, Point
 
-ROTATIONS = 4  # with only indirect acks from a peer, before packet loss is an unlikely explanation
+# A *rotation* is the time in which a node probes every peer once. If a peer answers only through
+# others for this many, packet loss is an unlikely explanation, so the direct link counts as cut.
+ROTATIONS = 4
 PROGRAM_ALARMS = (AlarmCode.STATE_HOOK_FAILED, AlarmCode.NOTIFY_SCRIPT_FAILED)
 PERIOD = 3.0  # seconds between updates
 RECHECK = 0.25  # the same while impaired, or while a data point is being acquired or released
@@ -33,7 +36,8 @@ def impairments(node: NodeParts) -> Impairments:
     # A lease voter grants nothing during its hold-down, or while it cannot store its grants.
     withholding = bool(node.hold_down.alarm or node.journal.grant_store_alarm or node.journal.error)
     defects = _defects(node)
-    failed = bool(defects.failing or node.reconciler.orphaned.errors)
+    # An orphaned resource belongs to no configured data point, so `defects` cannot name it.
+    hook_failed = bool(defects.failing or node.reconciler.orphaned.errors)
     limit = ROTATIONS * rotation(config) + config.ping_timeout
     # The peers that have answered only through other peers for longer than `limit`.
     indirect = frozenset(
@@ -45,7 +49,7 @@ def impairments(node: NodeParts) -> Impairments:
     return Impairments(
         no_witness=witness is not None and witness.missing,
         no_grants=bool(voter.systems) and (withholding or voter.barred()),
-        failed_program=failed or node.alarms.has(*PROGRAM_ALARMS),
+        failed_program=hook_failed or node.alarms.has(*PROGRAM_ALARMS),
         defects=defects,
         paused=bool(node.reconciler.pauses),
         indirect=indirect,
@@ -53,7 +57,11 @@ def impairments(node: NodeParts) -> Impairments:
 
 
 def _defects(node: NodeParts) -> Defects:
-    """Add what the reconciler and the units show to the defects of the address provider."""
+    """Add what the reconciler and the units show to the defects of the address provider.
+
+    A data point is *missing* if it is held although its resource is gone, *failing* if its last
+    hook has failed, and a *leftover* if it may still be active here although a peer holds it.
+    """
     addresses = Defects() if node.addresses is None else node.addresses.defects()
     missing: set[Point] = set()
     failing: set[Point] = set()
@@ -63,14 +71,13 @@ def _defects(node: NodeParts) -> Defects:
         for datum, holding in system.holdings.items():
             if holding.error is not None:
                 failing.add((name, datum))
+            # A *relapse* is a resource that is still missing after a repair.
             gone = (
                 holding.missing or holding.relapse is not None or (name, datum) in addresses.missing
             )
             if holding.phase is Phase.HELD and gone:
                 missing.add((name, datum))
-            # A leftover may still be active here, although a different node holds it.
-            unreleased = holding.recorded and holding.phase in (Phase.UNSURE, Phase.RELEASING)
-            may_be_leftover = (unreleased or holding.superseded) and system.single_owner
+            may_be_leftover = _is_unreleased(holding) and system.single_owner
             if may_be_leftover and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))
     starts = _unconfirmed_starts(node)
@@ -83,6 +90,14 @@ def _defects(node: NodeParts) -> Defects:
         unconfirmed=frozenset(starts),
         overdue=frozenset(point for point, start in starts.items() if start.overdue),
     )
+
+
+def _is_unreleased(holding: Holding) -> bool:
+    """Return whether a resource that this node does not hold any more may still be active here."""
+    if holding.superseded:  # its claim gave way to a peer's, and the cleanup is outstanding
+        return True
+    # `recorded` means that the state database has or had a claim that was more than unsure.
+    return holding.recorded and holding.phase in (Phase.UNSURE, Phase.RELEASING)
 
 
 def _unconfirmed_starts(node: NodeParts) -> dict[Point, UnconfirmedStart]:

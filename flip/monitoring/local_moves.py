@@ -52,15 +52,14 @@ class LocalMoves:
         adopted = self._reconciler.ownership.held  # in a graceful restart
         claims = self._reconciler.claims()
         self._reported = dict(adopted)
-        for held in self._journal.held():
+        for stored in self._journal.held():
+            system = stored.system
             # `MoveTracker` reports a release that this run continues.
-            continued = claims.get(held.system, {}).get(held.datum) is Phase.RELEASING
-            if held.phase in (Phase.HELD, Phase.RELEASING) and not continued:
-                self._reported |= {(held.system, member): held.datum for member in held.members}
-                self._changed(
-                    held.system,
-                    [member for member in held.members if (held.system, member) not in adopted],
-                )
+            continued = claims.get(system, {}).get(stored.datum) is Phase.RELEASING
+            if stored.phase in (Phase.HELD, Phase.RELEASING) and not continued:
+                self._reported |= {(system, member): stored.datum for member in stored.members}
+                lost = [member for member in stored.members if (system, member) not in adopted]
+                self._changed(system, lost)
         self._reconciler.ownership.subscribe(self._changed)
         self._moves.observers.append(self._moved)
 
@@ -91,6 +90,7 @@ class LocalMoves:
         for member in about.members or about.data:
             resource = about.system, member
             if gained:
+                # If it is not held any more, its own name stands in for that of its data point.
                 self._reported[resource] = held.get(resource, member)
             else:
                 self._reported.pop(resource, None)
@@ -103,16 +103,26 @@ class LocalMoves:
             self._repeat_moved(about.system, about.members or about.data)
 
     def _repeat_moved(self, system: str, released: Sequence[str]) -> None:
-        """Report again what this node holds under a new name, after a release under the former."""
-        present = self._reconciler.systems.get(system)
-        listed = members_of(present.system) if present is not None else ()
-        if departed := {identity(member) for member in released if member not in listed}:
-            for name, member in self._reconciler.ownership.held:
-                if identity(member) in departed:
-                    self._changed(name, (member,))
+        """Report again what this node holds under a new name, after a release under the former.
+
+        If a VIP moves from system A to B, the release in A may be reported after the acquisition in
+        B. The last event about the VIP would then say that this node does not hold it.
+        """
+        reconciler = self._reconciler.systems.get(system)
+        still_listed = members_of(reconciler.system) if reconciler is not None else ()
+        removed = {identity(member) for member in released if member not in still_listed}
+        if not removed:
+            return
+        for name, member in self._reconciler.ownership.held:
+            if identity(member) in removed:
+                self._changed(name, (member,))
 
     def _expire(self) -> None:
-        """Report the changes that no move event has covered in time."""
+        """Report the changes that no move event has covered in time.
+
+        One timer serves all changes. `MoveTracker` gathers an event for up to `GATHER` seconds, so
+        a younger change waits for the next turn.
+        """
         limit = self._clock.seconds() - GATHER
         due = [resource for resource, since in self._unreported.items() if since < limit]
         self._report(self._without_pending(due))

@@ -93,7 +93,7 @@ class FailbackWaits:
     def _serving(self, member: str, system: str) -> list[str]:
         """Return the eligible peers of a member that have claims, and no higher penalty."""
         roster = self._roster
-        penalty = _demotion(roster[member].record, system)
+        member_demotion = _demotion(roster[member].record, system)
         serving = []
         for id in (roster.me, *roster.others):
             if id == member or not roster.present(id):
@@ -103,7 +103,7 @@ class FailbackWaits:
             if not claims.get(system) or record is None or record.status != Status.ACTIVE:
                 continue
             is_fit = state_without_setting(record, system) is EligibilityState.FIT
-            if is_fit and _demotion(record, system) <= penalty:
+            if is_fit and _demotion(record, system) <= member_demotion:
                 serving.append(id)
         return serving
 
@@ -199,16 +199,24 @@ class MoveCauses:
         state = state_without_setting(after, system)
         if state in STATE_CAUSES:
             return self._ineligibility(after, system, state)
-        cause = self.of_placement(system)
-        # A host setting that the member has had for a while is not what has changed.
-        if is_excluded_by_setting(after, system) and (
-            cause is RECOMPUTED or not is_excluded_by_setting(before, system)
-        ):
-            return self._ineligibility(after, system, displayed_state(after, system))
-        at, demotion = self._demotions.get((member, system), (-math.inf, cause))
-        # A demotion also ends the deferred failback of peers, which is then the latest change.
-        hides_demotion = cause.reason == "fit" and self._seconds() - at <= RECENT
-        return demotion if hides_demotion else cause
+        latest = self.of_placement(system)
+        if is_excluded_by_setting(after, system):
+            # A host setting that the member had before counts only if nothing else has changed.
+            is_new = not is_excluded_by_setting(before, system)
+            if is_new or latest is RECOMPUTED:
+                return self._ineligibility(after, system, displayed_state(after, system))
+        if latest.reason == "fit":
+            # A rise in the member's penalty ends the deferred failback of its peers. They become
+            # fit last, but the penalty is the cause.
+            return self._recent_demotion(member, system) or latest
+        return latest
+
+    def _recent_demotion(self, member: str, system: str) -> Cause | None:
+        """Return the rise in a member's penalty within the last `RECENT` seconds, if any."""
+        if (member, system) not in self._demotions:
+            return None
+        at, cause = self._demotions[member, system]
+        return cause if self._seconds() - at <= RECENT else None
 
     def of_lone_release(self, change: Change, system: str) -> Cause:
         """Return why this node released data points while it had no quorum."""
@@ -221,14 +229,20 @@ class MoveCauses:
         return self.of_loss(change, system) if requested else ISOLATED
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
-        """Return the cause `before`, extended if the intended next owner failed."""
-        cause = self.of_loss(change, system)
-        text = f"{before.text}; then {cause.text}"
+        """Return the cause of a move, extended if the intended next owner failed.
+
+        :param change: the one in which that member has given up its acquisition.
+        :param before: the cause so far.
+        """
+        failure = self.of_loss(change, system)
+        text = f"{before.text}; then {failure.text}"
         if displayed_state(change.record, system) in STATE_CAUSES:
-            return cause._replace(text=text)
+            return failure._replace(text=text)
         # These reasons describe the previous owner, so only the text can name the next one.
-        died = cause.reason == "restarted" or change.state is State.DOWN
-        return before._replace(text=text) if died and cause.text not in before.text else before
+        died = failure.reason == "restarted" or change.state is State.DOWN
+        if died and failure.text not in before.text:
+            return before._replace(text=text)
+        return before
 
     def of_placement(self, system: str) -> Cause:
         """Return why the placement of a system changed."""
@@ -241,15 +255,18 @@ class MoveCauses:
         return CONFIGURATION if self.of_placement(_ALL_SYSTEMS) is CONFIGURATION else VACANT
 
     def _ineligibility(self, record: Record, system: str, state: EligibilityState) -> Cause:
-        """Return the cause that a record gives for `state`, or else the general one."""
+        """Return the cause that a record gives for `state`, or else the general one.
+
+        A record advertises one `ExclusionCause` per system, or `UNTOLD`. Each imposes a state.
+        """
         member = record.member
-        cause = exclusion_cause(record, system)
+        exclusion = exclusion_cause(record, system)
         own_reason = self._own(system) if member == self._me else None
-        if cause is ExclusionCause.SETTING and state_without_setting(record, system) is state:
-            cause = ExclusionCause.UNTOLD  # the setting hides the cause of this state
-        is_told = cause is not ExclusionCause.UNTOLD
-        if is_told and state in (cause.state, EligibilityState.EXCLUDED):
-            return Cause(cause.reason, f"{member}: {own_reason or cause.message}")
+        if exclusion is ExclusionCause.SETTING and state_without_setting(record, system) is state:
+            exclusion = ExclusionCause.UNTOLD  # the setting hides the cause of this state
+        is_told = exclusion is not ExclusionCause.UNTOLD
+        if is_told and state in (exclusion.state, EligibilityState.EXCLUDED):
+            return Cause(exclusion.reason, f"{member}: {own_reason or exclusion.message}")
         reason, text = STATE_CAUSES[state]
         return Cause(reason, f"{member}: {own_reason}" if own_reason else text.format(member))
 

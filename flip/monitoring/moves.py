@@ -6,9 +6,28 @@ one event.
 
 When an owner begins a release or loses its claims, the tracker keeps an `OwnerLoss` for those data
 points. The next acquisition completes the move and removes it. Gossip can deliver the two halves in
-either order, so an early acquisition waits in `OwnerLoss.taken`.
+either order, so an early acquisition waits in `OwnerLoss.taken`. A data point is in one of these
+states:
 
-The *phase* of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands for no claim.
+    state      its loss                  what happens                     next state  event
+    steady     none                      the owner begins a release       releasing
+                                         the owner loses its claim        vacant
+                                         a second member acquires it      overtaken
+                                         it gets its first owner          steady      taken
+    releasing  `since` is `STILL_HELD`   the owner loses its claim        vacant
+                                         the owner abandons the release   steady
+                                         a second member acquires it      overtaken
+    overtaken  the same, with `taken`    the owner loses its claim        steady      taken
+                                         the second member gives it up    steady      released
+    vacant     `since` is a time, or     a member acquires it             steady      taken
+               None if that is unknown   `LATE` seconds pass after that   vacant      unserved
+
+`_arrived` handles the acquisitions, `_lost` the lost claims, and `_phase_changed` the other
+changes. A replica, or a data point that is no longer configured, is never vacant: it is reported as
+released instead.
+
+The *phase* of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands for no claim. A
+*member* is a node, except in the `members` of an event: those are the resources of its data points.
 """
 
 from __future__ import annotations
@@ -17,7 +36,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 from twisted.internet.interfaces import IReactorTime
@@ -44,9 +63,18 @@ T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
 
 _Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]  # system, old, new, data
-_Key = tuple[str, str, str | None, str | None, Cause]  # kind, system, source, target, cause
 
 _log = Logger()
+
+
+class _Key(NamedTuple):
+    """What the data points of one event have in common; see `MoveTracker._note`."""
+
+    kind: str
+    system: str
+    source: str | None
+    target: str | None
+    cause: Cause
 
 
 @dataclass(slots=True)
@@ -101,7 +129,8 @@ class MoveTracker:
 
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
-        loss = OwnerLoss(self._me, Cause("restarted", f"{self._me} restarted"), since=None)
+        cause = Cause("restarted", f"{self._me} restarted")
+        lost_in_restart = OwnerLoss(self._me, cause, since=None)
         claims = self._membership.own.claims
         now = self._clock.seconds()
         for held in self._journal.held():
@@ -110,7 +139,7 @@ class MoveTracker:
             if phase is Phase.RELEASING:  # continued after a graceful restart
                 self._store_loss(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
             elif was_lost and self._has_one_owner(held.system):
-                self._losses[held.system][held.datum] = loss
+                self._losses[held.system][held.datum] = lost_in_restart
         self._membership.roster.subscribe(self._changed)
 
     def switch(self, config: Config) -> None:
@@ -136,8 +165,10 @@ class MoveTracker:
 
         :param claims: this node's current claims, which it may not have published yet.
         """
-        gathered = (move.data for (_, name, *_), move in self._gathering.items() if name == system)
-        return set(differing(self._membership.own.claims.get(system, {}), claims)).union(*gathered)
+        published = self._membership.own.claims.get(system, {})
+        unpublished = set(differing(published, claims))
+        gathered = (move.data for key, move in self._gathering.items() if key.system == system)
+        return unpublished.union(*gathered)
 
     def report_released(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node released resources whose next owner is unknown.
@@ -171,7 +202,7 @@ class MoveTracker:
         if before is None and after is not None and change.state.present:
             self._first_seen(change, after)
         if before is after and change.state.present is change.state_before.present:
-            return
+            return  # the same claims still count, or still do not, so nothing has moved
         self._compare_claims(change, before, after)
         if self._gathering and not self._timers.pending(self._flush_soon):
             self._flush_soon()
@@ -228,21 +259,18 @@ class MoveTracker:
         old: Phase | None,
         new: Phase | None,
     ) -> None:
-        """Handle any change in the phase of a member's claims other than an acquisition."""
+        """Handle any change in the phase of a member's claims other than an acquisition.
+
+        `new` is therefore `HELD` only if the member was releasing the data points.
+        """
         member = change.member
         if new is Phase.HELD:
             self._forget(system, data)  # the release was abandoned
         elif loss is not None and _is_early_acquirer(member, loss):
-            # It gives them up before the owner has released them, so there was no move.
-            self._forget(system, data)
-            cause = _split_brain(member, loss.owner)
-            self._note(RELEASED, system, data, cause, source=member, target=loss.owner)
+            self._second_owner_gave_up(member, system, data, loss)
         elif old is Phase.HELD and new is Phase.RELEASING:
-            if loss is None:  # a release begins
-                loss_cause = self._causes.of_loss(change, system)
-                self._store_loss(
-                    system, data, OwnerLoss(member, loss_cause, began=self._clock.seconds())
-                )
+            if loss is None:  # an existing loss is kept
+                self._release_began(change, system, data)
         elif old is Phase.HELD or (old is Phase.RELEASING and _is_releasing(member, loss)):
             self._lost(change, system, data, loss)
         elif old is Phase.TAKING and loss is not None and loss.cause is not None:
@@ -250,6 +278,18 @@ class MoveTracker:
             cause = self._causes.of_failure(change, system, loss.cause)
             if cause is not loss.cause:
                 self._store_loss(system, data, replace(loss, cause=cause))
+
+    def _release_began(self, change: Change, system: str, data: Sequence[str]) -> None:
+        cause = self._causes.of_loss(change, system)
+        self._store_loss(system, data, OwnerLoss(change.member, cause, began=self._clock.seconds()))
+
+    def _second_owner_gave_up(
+        self, member: str, system: str, data: Sequence[str], loss: OwnerLoss
+    ) -> None:
+        """Report the end of a split brain; the first owner has kept the data points."""
+        self._forget(system, data)
+        cause = _split_brain(member, loss.owner)
+        self._note(RELEASED, system, data, cause, source=member, target=loss.owner)
 
     def _arrived(
         self,
@@ -319,21 +359,33 @@ class MoveTracker:
 
         These are replicas, and data points that are no longer configured.
         """
-        movable = self._points(system) if self._has_one_owner(system) else ()
-        former = self._former.systems.get(system)
-        if movable and former is not None and former.type not in ONE_OWNER:
-            # The system was replicated, and the release of a surplus replica leaves no gap.
-            owners = zip(data, self._owners(system, data, member), strict=True)
-            movable = {datum for datum, owner in owners if owner is None and datum in movable}
-        if all(map(movable.__contains__, data)):
-            return data
+        movable = self._movable(member, system, data)
         gone = [datum for datum in data if datum not in movable]
+        if not gone:
+            return data
         self._forget(system, gone)
         self._note(RELEASED, system, gone, cause, source=member, target=None)
         return [datum for datum in data if datum in movable]
 
+    def _movable(self, member: str, system: str, data: Sequence[str]) -> Container[str]:
+        """Return a container that has those of a member's lost data points that need an owner."""
+        if not self._has_one_owner(system):
+            return ()
+        configured = self._points(system)
+        former = self._former.systems.get(system)
+        was_replicated = former is not None and former.type not in ONE_OWNER
+        if not (configured and was_replicated):
+            return configured
+        # The release of a surplus replica leaves no gap.
+        owners = zip(data, self._owners(system, data, member), strict=True)
+        return {datum for datum, owner in owners if owner is None and datum in configured}
+
     def _attribute_yielded(self, system: str, data: Sequence[str]) -> None:
-        """Record that the peer still serves those of the lost data points that are yielded."""
+        """Make the peer the last owner of the vacant data points that this node yields to it.
+
+        The peer serves them, but its claims do not count while gossip fails (R12). A loss at an
+        unknown time is never reported as unserved, and a later acquisition is a move from the peer.
+        """
         peers = self._membership.roster.others
         if not self._yielded or len(peers) != 1:
             return
@@ -341,10 +393,10 @@ class MoveTracker:
         yielded = [datum for datum in data if (system, datum) in self._yielded]
         released = [datum for datum in yielded if self._losses[system][datum].owner == self._me]
         if released:
-            cause = _split_brain(self._me, peer)
-            self._note(RELEASED, system, released, cause, source=self._me, target=peer)
-        cause = Cause("down", f"gossip with {peer} failed")
-        self._store_loss(system, yielded, OwnerLoss(peer, cause, since=None))
+            split_brain = _split_brain(self._me, peer)
+            self._note(RELEASED, system, released, split_brain, source=self._me, target=peer)
+        gossip_failed = Cause("down", f"gossip with {peer} failed")
+        self._store_loss(system, yielded, OwnerLoss(peer, gossip_failed, since=None))
 
     def _store_loss(self, system: str, data: Sequence[str], loss: OwnerLoss) -> None:
         self._losses[system].update(dict.fromkeys(data, loss))
@@ -444,7 +496,7 @@ class MoveTracker:
         if kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
-        key = kind, system, source, target, cause or RECOMPUTED
+        key = _Key(kind, system, source, target, cause or RECOMPUTED)
         move = self._gathering.setdefault(key, _Move())
         move.data += data
         if unserved is not None:
@@ -460,22 +512,30 @@ class MoveTracker:
 
     def _is_growing(self) -> bool:
         """Return whether more acquisitions, releases or losses may join a pending event."""
+        return any(map(self._has_more_under_way, self._gathering)) or self._has_similar_loss()
+
+    def _has_more_under_way(self, key: _Key) -> bool:
+        """Return whether the member of a pending event has claims that lead to the same event."""
+        if key.target is None:
+            member = key.source
+            coming = {Phase.RELEASING}
+        else:
+            member = key.target
+            coming = {Phase.TAKING, Phase.UNSURE}
         roster = self._membership.roster
-        for _, system, source, target, _ in self._gathering:
-            member = target
-            coming = {Phase.TAKING, Phase.UNSURE}  # the phases that lead to such an event
-            if target is None:
-                member = source
-                coming = {Phase.RELEASING}
-            claims = roster[member].claims if member is not None and member in roster else None
-            if not coming.isdisjoint((claims or NO_CLAIMS).get(system, {}).values()):
+        if member is None or member not in roster:
+            return False
+        claims = roster[member].claims or NO_CLAIMS
+        return not coming.isdisjoint(claims.get(key.system, {}).values())
+
+    def _has_similar_loss(self) -> bool:
+        """Return whether a loss with the cause of a pending event may still become a move."""
+        causes = {key.cause for key in self._gathering}
+        for losses in self._losses.values():
+            distinct = set(losses.values())  # thousands of data points may share one loss
+            if any(loss.cause in causes and not loss.released for loss in distinct):
                 return True
-        # A loss with the same cause may still become a move, unless its release was reported.
-        causes = {cause for *_, cause in self._gathering}
-        losses = (dict.fromkeys(by_datum.values()) for by_datum in self._losses.values())
-        return any(
-            loss.cause in causes and not loss.released for distinct in losses for loss in distinct
-        )
+        return False
 
     def _flush(self) -> None:
         self._timers.cancel(self._flush_soon)

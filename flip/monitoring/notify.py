@@ -34,6 +34,7 @@ from flip.programs.resources import as_variables, describe
 MOST_WAITING = 100  # queued events per program
 MOST_RUNNING = 4  # concurrent programs
 STOP_TIMEOUT = 3.0  # seconds for `stopService` to deliver the remaining events
+_NODE_WIDE = ""  # in place of a system's name, for the top-level program
 _KINDS_NAMED = 5  # kinds of events that a message lists
 RULES = QueueRules(AlarmCode.NOTIFY_FAILED, backlog=MOST_WAITING, most_running=MOST_RUNNING)
 
@@ -86,7 +87,9 @@ class Notifier(Service):
         self._runner = runner
         self._node = node
         self._programs = programs
-        self._former: dict[str, Hook] = {}  # of the systems that were taken from this node
+        # The programs of the systems that a change has taken from this node, by system. They are
+        # still told when it releases their resources.
+        self._former: dict[str, Hook] = {}
         self._listing: ResourceListing | None = None  # until the first reconfiguration
         self._events = events
         self._subscriber: EventSubscriber | None = None
@@ -115,7 +118,7 @@ class Notifier(Service):
         """
         failed = [_failed_job(failure) for failure in journal.failures(RULES.alarm)]
         for program, _, system in (job.item for job in failed):
-            if system and system not in listing.members:
+            if system != _NODE_WIDE and system not in listing.members:
                 self._former[system] = program
         used = {_command(hook) for hook in (*self._programs.values(), *self._former.values())}
         self._queue.resume([job for job in failed if job.topic in used], partial(_save, journal))
@@ -131,7 +134,7 @@ class Notifier(Service):
         self._former = {
             system: program
             for system, program in {**self._former, **self._programs}.items()
-            if system and system not in programs and system not in listing.members
+            if system != _NODE_WIDE and system not in programs and system not in listing.members
         }
         self._programs = programs
         self._listing = listing
@@ -148,13 +151,14 @@ class Notifier(Service):
 
     def retry(self, system: str | None = None) -> bool:
         """End the alarms about failed events without repeating them; return whether any ended."""
-        program = {**self._former, **self._programs}.get(system or "")
+        program = {**self._former, **self._programs}.get(system or _NODE_WIDE)
         command = None if program is None else _command(program)
-        failed = [
-            topic
-            for topic, job in self._queue.failed.items()
-            if system in (None, job.item.event.about.system) or topic == command
-        ]
+        failed = []
+        for topic, job in self._queue.failed.items():
+            is_about_system = job.item.event.about.system == system
+            is_its_program = topic == command
+            if system is None or is_about_system or is_its_program:
+                failed.append(topic)
         self._queue.clear(failed)
         return bool(failed)
 
@@ -177,13 +181,7 @@ class Notifier(Service):
             self._subscriber.catch_up()
             self._subscriber.stop()
         jobs = self._queue.running + self._queue.waiting
-        last = {
-            (job.topic, identity(member)): job
-            for job in jobs
-            for member in self._own_members(job.item.event)
-        }
-        for job in last.values():
-            job.final = True
+        self._mark_final(jobs)
         await self._queue.drain(limit)
         topics = dict.fromkeys(job.topic for job in jobs)
         count = len(self._queue.waiting) + sum(map(self._queue.take_dropped, topics))
@@ -195,6 +193,15 @@ class Notifier(Service):
             )
         await self._runner.end_all()
 
+    def _mark_final(self, jobs: Sequence[_Job]) -> None:
+        """Mark the last job of each program about each of this node's own resources."""
+        last: dict[tuple[Hashable, str], _Job] = {}
+        for job in jobs:
+            for member in self._own_members(job.item.event):
+                last[job.topic, identity(member)] = job  # replaces any earlier one
+        for job in last.values():
+            job.final = True
+
     def abort(self) -> None:
         """Stop without delivering anything, and kill the running programs."""
         self._queue.abort()
@@ -202,7 +209,7 @@ class Notifier(Service):
     def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
         """Return the lanes of the programs of the systems to which a job's resources have moved."""
         _, event, system = job.item
-        if self._listing is None or not system:
+        if self._listing is None or system == _NODE_WIDE:
             return ()
         lanes = self._listing.lanes(system, self._own_members(event))
         commands: dict[Hashable, Hashable] = {
@@ -239,7 +246,7 @@ class Notifier(Service):
         return (about.members or about.data) if mine else ()
 
     def _enqueue(self, event: Event) -> None:
-        system = event.about.system or ""
+        system = event.about.system or _NODE_WIDE
         # The program of a former system gets only the events about this node's own resources.
         programs = (
             {**self._former, **self._programs} if self._own_members(event) else self._programs
@@ -247,7 +254,7 @@ class Notifier(Service):
         # A program that is configured both globally and for the system runs only once.
         deliveries = {
             _command(programs[name]): _Delivery(programs[name], event, name)
-            for name in ("", system)
+            for name in (_NODE_WIDE, system)
             if name in programs
         }
         # If the result of such a call could raise or clear an alarm, that would cause another call.
@@ -278,19 +285,31 @@ def _save(journal: Journal, failed: Iterable[_Job]) -> None:
 def _record(failed: _Job) -> ProgramFailure:
     """Convert a failed job to the form in which the state database keeps it."""
     program, event, system = failed.item
-    about = (event.about.system,) if event.about.system else ()
-    programs = ((system, program.recorded),)
-    return ProgramFailure(failed.subject, event.kind, str(failed.error), about, programs)
+    return ProgramFailure(
+        subject=failed.subject,
+        state=event.kind,
+        error=str(failed.error),
+        about=(event.about.system,) if event.about.system else (),
+        programs=((system, program.recorded),),
+    )
 
 
 def _failed_job(failure: ProgramFailure) -> _Job:
     """Rebuild as much of a job from `_record` as its alarm needs."""
-    name, kind, error, about, ((system, words),) = failure
-    program = Hook.of_record(words)._replace(name=name)
-    event = Event(time=0.0, kind=kind, text="", about=EventDetails(about[0] if about else None))
+    ((system, recorded),) = failure.programs  # `_record` stores exactly one
+    program = Hook.of_record(recorded)._replace(name=failure.subject)
+    event_system = failure.about[0] if failure.about else None
+    event = Event(time=0.0, kind=failure.state, text="", about=EventDetails(event_system))
     command = _command(program)
     delivery = _Delivery(program, event, system)
-    return Job(lane=command, topic=command, subject=name, state=None, item=delivery, error=error)
+    return Job(
+        lane=command,
+        topic=command,
+        subject=failure.subject,
+        state=None,
+        item=delivery,
+        error=failure.error,
+    )
 
 
 def variables(event: Event, node: str, missed: int) -> dict[str, str]:

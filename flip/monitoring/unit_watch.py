@@ -29,7 +29,9 @@ PERIOD = 10.0  # seconds between two surveys
 PERMISSION_PERIOD = 60.0  # the same for permissions, which cost a process per unit
 _STRAYS_NAMED = 32  # units that the command in a remedy lists
 TOLERATED = 2  # consecutive surveys that a busy systemd may leave unanswered
-SUBJECT = " units"  # of the exclusion before the first survey; no health check has this name
+# Until the first survey, the node is excluded for the same cause as before a first health check.
+# The subject tells such exclusions apart; with its space, no health check has this name.
+SUBJECT = " units"
 
 # Takes the systems, and whether to check permissions too; see `HostAccess.units`.
 Surveyor = Callable[[Sequence[System], bool], Deferred[Survey]]
@@ -176,30 +178,47 @@ class UnitWatch:
         now = self._clock.seconds()
         permissions = now >= self._permissions_due
         self._busy = True
-        surveyed = self._surveyor(systems, permissions).addErrback(self._crashed)
+        surveyed = self._surveyor(systems, permissions).addErrback(self._survey_failed)
         surveyed.addCallback(self._surveyed, systems, permissions)
 
-    def _crashed(self, failure: Failure) -> Survey:
+    def _survey_failed(self, failure: Failure) -> Survey:
         _log.failure("unexpected error while checking the units", failure)
         return Survey(running=None)
 
     def _surveyed(self, survey: Survey, systems: list[System], permissions: bool) -> None:
+        """Handle the result of a survey.
+
+        :param systems: the list that was surveyed; `switch` replaces it if the systems change.
+        :param permissions: whether the survey has checked them.
+        """
         self._busy = False
         if self._timers.stopped:
             return
         if systems is not self._systems:
             self._run()  # the configuration has changed meanwhile
             return
-        if systems:
+        self._plan_next(survey, permissions)
+        is_answered = survey.running is not None
+        self._unanswered = 0 if is_answered else self._unanswered + 1
+        is_first = self._survey is None
+        # For a few unanswered surveys, the previous findings stay.
+        if is_answered or is_first or self._unanswered > TOLERATED:
+            self._apply(survey)
+        if is_answered:
+            self._restarts.surveyed(survey.restarting)
+
+    def _plan_next(self, survey: Survey, permissions: bool) -> None:
+        """Schedule the next survey, and the next check of the permissions."""
+        if self._systems:
             self._timers.start(PERIOD, self._run)
         if survey.faults:
             self._permissions_due = 0.0  # they are unknown for a faulty unit
         elif permissions:
             self._permissions_due = self._clock.seconds() + PERMISSION_PERIOD
-        is_answered = survey.running is not None
-        self._unanswered = 0 if is_answered else self._unanswered + 1
-        if self._survey is not None and 0 < self._unanswered <= TOLERATED:
-            return  # keep the previous findings
+
+    def _apply(self, survey: Survey) -> None:
+        """Update the exclusions and the strays."""
+        systems = self._systems
         if self._survey is None:
             self._reconciler.eligibility.remove(ExclusionCause.UNCHECKED, subject=SUBJECT)
         self._survey = survey
@@ -209,8 +228,6 @@ class UnitWatch:
             )
         )
         self._find_strays(survey)
-        if is_answered:
-            self._restarts.surveyed(survey.restarting)
 
     def _exclude(self, names: frozenset[str]) -> None:
         eligibility = self._reconciler.eligibility

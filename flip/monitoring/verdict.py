@@ -109,7 +109,8 @@ def verdict(
     :param configured: the configuration as written, which also has servers that are not members.
     :param hosts: the servers of both.
     """
-    current = _Cluster(config, configured, hosts)  # it holds no outdated node back
+    # An outdated configuration (R7) counts only as a risk, not against the present service.
+    current = _Cluster(config, configured, hosts, ignore_outdated=True)
     data = {
         name: _service(
             current, config.systems.get(name, system), transitions.get(name, Transitions())
@@ -123,12 +124,13 @@ def verdict(
         if system.data and _server_count(configured, name) > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
+    # While a configuration is being activated, the outdated nodes are about to follow.
     activating = any(changes.activating for changes in transitions.values())
     # Owners first: a message about the loss of an idle host would be less helpful.
     order = sorted(current.running, key=lambda id: not any(hosts[id].claims.values()))
     if redundant:
         for lost in order:
-            after = _Cluster(config, configured, hosts, lost, activating=activating)
+            after = _Cluster(config, configured, hosts, lost, ignore_outdated=activating)
             for system in redundant:
                 if (risk := after.obstacle(system)) is not None:
                     risks.setdefault((risk.code, risk.subject), risk)
@@ -143,7 +145,7 @@ def _server_count(configured: Layout, system: str) -> int:
 def _overdue_starts(hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
     """Yield an alarm for each node with a service that is still starting, or has died at once."""
     for id, host in hosts.items():
-        if data := sorted(datum for _, datum in host.impairments.defects.overdue):
+        if data := _sorted_data(host.impairments.defects.overdue):
             text = f"{id} has started {few(data, NAMED)}, but no verification has passed yet"
             yield Alarm(AlarmCode.START_UNCONFIRMED, text, id)
 
@@ -391,12 +393,13 @@ def _claimed_copies(
         cleaning = id in transitions.starting
         claims: Mapping[str, Phase] = host.claims.get(system.name, {})
         if leftover and _exclusion(host, system) is ExclusionCause.PROGRAM:
-            claims = {**dict.fromkeys(leftover, Phase.RELEASING), **claims}  # it has given them up
+            # A program is missing there, so its leftovers count even if it has given up the claims.
+            claims = {**dict.fromkeys(leftover, Phase.RELEASING), **claims}
         for datum, phase in claims.items():
-            overdue = datum in leftover or (phase is Phase.RELEASING and not cleaning)
+            unreleased = datum in leftover or (phase is Phase.RELEASING and not cleaning)
             if phase is Phase.HELD:
                 holders[datum] += 1
-            elif overdue and not transitions.narrowed:  # former replicas have time to release
+            elif unreleased and not transitions.narrowed:  # former replicas get time to release
                 pending.setdefault(datum, []).append(id)
     return holders, pending
 
@@ -416,8 +419,8 @@ def _moving(
         defects = host.impairments.defects
         planned -= _of(system, defects.missing | defects.blocked)  # it had arrived, or cannot
     if any(host.absence for host in cluster.hosts.values()):
-        # Voters must not grant the `fenced` data points yet. An absent host cannot report its
-        # release of them, so they wait until its lease has expired.
+        # These data points wait for a lease under a former name; `fenced` does not refer to the
+        # watchdog device here. An absent host cannot report its release, so its lease must expire.
         planned -= system.fenced
     if not planned or cluster.obstacle(system) is not None:
         return set()
@@ -444,7 +447,7 @@ class _Cluster:
 
     Only direct links count, because lease requests and the initial sync take no detour.
 
-    :param activating: assume that every node is about to run the highest configuration.
+    :param ignore_outdated: assume that every node runs the highest configuration.
     :ivar running: the members that take part, in placement order.
     """
 
@@ -455,7 +458,7 @@ class _Cluster:
         hosts: Mapping[str, ServerView],
         lost: str | None = None,
         *,
-        activating: bool = True,
+        ignore_outdated: bool,
     ) -> None:
         self.hosts = hosts
         self.running = {
@@ -470,7 +473,7 @@ class _Cluster:
                 self._cut.setdefault(id, set()).add(peer)
                 self._cut.setdefault(peer, set()).add(id)
         records = {id: host.record for id, host in self.running.items() if host.record}
-        self._outdated = set() if activating else outdated_among(records)
+        self._outdated = set() if ignore_outdated else outdated_among(records)
         self._confirmed = sum(host.confirmed for host in hosts.values())
         # The nodes that have quorum. This comes last, because it needs the fields above.
         self._quorate = {id for id in self.running if self._has_quorum(id)}
@@ -508,7 +511,9 @@ class _Cluster:
         records = self._servers(system).items()
         name = system.name
         states = {id: eligibility_state(record, name) for id, record in records}
-        if self._lost is not None:  # flip cannot promote a standby, but would follow it
+        if self._lost is not None:
+            # flip cannot promote a standby, but would follow its promotion. It therefore counts as
+            # able to serve, in the state that ranks just behind the fit nodes.
             spare = (id for id, record in records if _is_sound_standby(record, name))
             states |= dict.fromkeys(spare, EligibilityState.RETURNED)
         demotions = {id: penalties(record).get(name, 0) for id, record in records}
@@ -551,35 +556,55 @@ class _Cluster:
         ]
 
     def obstacle(self, system: System) -> Alarm | None:
-        """Return what is missing to serve a system: an eligible node, quorum or lease voters."""
+        """Return what is missing to serve a system: an eligible node, quorum or lease voters.
+
+        The message names the lost host. Without one, only whether the result is None matters.
+        """
         chosen = self._candidates(system)
         name = system.name
-        hindered = (is_excluded_by_setting(self.running[id].record, name) for id in chosen.servers)
-        if chosen.nobody_fit or all(hindered):
+        if chosen.nobody_fit or self._are_all_hindered(chosen.servers, name):
             text = f"{name}: if {self._lost} fails, no node can serve it"
             return Alarm(AlarmCode.NO_STANDBY, _because(text, self._unable(system)), name, name)
         if self._needs_no_failover(system, chosen):
             return None
-        # The placement is expensive, and matters only if the candidates differ in what they can do.
-        owners = set(chosen.servers)
-        if self._cut or not owners <= self._quorate:
-            owners = {id for id, data in self.placement(system).items() if data}
+        owners = self._next_owners(system, chosen)
         if not (owners <= self._quorate and self._detects_loss()):
-            text = f"if {self._lost} fails, there is no quorum to fail over"
-            alarm = Alarm(AlarmCode.QUORUM_AT_RISK, _because(text, self._quorum_causes()))
-            if any(self._quorum_causes()):  # otherwise the configuration itself has no spare vote
-                return alarm
-            return alarm._replace(action=_quorum_remedy(self._config))
+            return self._quorum_risk()
+        return self._voter_risk(system, owners) if system.exclusive else None
+
+    def _are_all_hindered(self, servers: Iterable[str], system: str) -> bool:
+        """Return whether each of these servers has a host setting that harms a system's VIPs."""
+        return all(is_excluded_by_setting(self.running[id].record, system) for id in servers)
+
+    def _next_owners(self, system: System, chosen: Candidates) -> set[str]:
+        """Return the servers that would get data points, or all candidates if they are alike."""
+        servers = set(chosen.servers)
+        if not self._cut and servers <= self._quorate:
+            return servers  # all can do the same, so the expensive placement does not matter
+        return {id for id, data in self.placement(system).items() if data}
+
+    def _quorum_risk(self) -> Alarm:
+        text = f"if {self._lost} fails, there is no quorum to fail over"
+        alarm = Alarm(AlarmCode.QUORUM_AT_RISK, _because(text, self._quorum_causes()))
+        if any(self._quorum_causes()):
+            return alarm
+        # Nothing is broken, so the configuration itself has no spare vote.
+        return alarm._replace(action=_quorum_remedy(self._config))
+
+    def _voter_risk(self, system: System, owners: set[str]) -> Alarm | None:
+        """Return an alarm unless each of `owners` reaches a majority of the lease voters."""
         needed = majority(len(system.voters))
-        if system.exclusive and (remaining := self._fewest_voters(system, owners)) < needed:
-            text = (
-                f"{name}: if {self._lost} fails,"
-                f" {portion(remaining, len(system.voters), 'lease voter')}"
-                f" would remain, {needed} required"
-            )
-            causes = self._voter_causes(system)
-            return Alarm(AlarmCode.VOTERS_AT_RISK, _because(text, causes), name, name)
-        return None
+        remaining = self._fewest_voters(system, owners)
+        if remaining >= needed:
+            return None
+        name = system.name
+        text = (
+            f"{name}: if {self._lost} fails,"
+            f" {portion(remaining, len(system.voters), 'lease voter')}"
+            f" would remain, {needed} required"
+        )
+        causes = self._voter_causes(system)
+        return Alarm(AlarmCode.VOTERS_AT_RISK, _because(text, causes), name, name)
 
     def _needs_no_failover(self, system: System, chosen: Candidates) -> bool:
         """Return whether a healthy replica has everything, and would keep it without quorum."""
