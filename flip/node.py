@@ -208,6 +208,7 @@ class Node(OrderedService):
         )
         parts.units = units
         ticket = self._ticket or RestartTicket(deadline=0.0)  # by default, one that keeps nothing
+        # Nothing is adopted in the systems in which the previous run had unsure claims.
         adopted_all = parts.adopted and not ticket.unsure
         missed_no_hook = adopted_all and not ticket.state_hooks_pending
 
@@ -355,27 +356,14 @@ class Node(OrderedService):
         # This run's first incarnation, which exceeds those of all earlier runs.
         birth = max(int(self._wall() * 1000), journal.incarnation + 1)
         boot = rng.getrandbits(63)  # identifies this run
-        self._seal = seal = Seal(
+        self._seal = Seal(
             self._keys, config.id, boot, config.servers, ciphers=self._ciphers, wall=self._wall
         )
         numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
-
-        def raised(incarnation: int) -> None:
-            journal.remember_incarnation(incarnation)
-            numbers.follow(incarnation)
-
-        membership = Membership(
-            config, reactor, rng, seal, birth=birth, boot=boot, raised=raised, echo=self._echo
-        )
-        membership.on_duplicate(self._duplicate_id)
+        membership = self._make_membership(birth, boot, numbers)
         log = MembershipLogger(self._config, membership, journal)
         self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
-        consensus = None
-        if self._consensus_state is not None:
-            store, configurable = self._consensus_state
-            consensus = ConsensusService(
-                config.id, boot, reactor, rng, store, membership, configurable, log.warn
-            )
+        consensus = self._make_consensus(boot, membership, log)
         was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
         hold_down = VoterHoldDown(config, reactor, journal, was_known)
         voter = Voter(
@@ -394,7 +382,7 @@ class Node(OrderedService):
         addresses.dispatcher.prober = lambda: self._prober
         guards = guards_of(config, self._guard, addresses.prepare(config, self._hooks))
         self._transport = transport = LeaseTransport(
-            config.id, membership.protocol, config.max_packet - seal.overhead
+            config.id, membership.protocol, config.max_packet - self._seal.overhead
         )
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
@@ -414,12 +402,7 @@ class Node(OrderedService):
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view = reconciler.cluster_view
         eligibility = reconciler.eligibility
-        # Registers itself with the protocol, which keeps it alive.
-        SummarySender(self._config, membership.protocol, reconciler.former_holders.blocked)
-        self._summaries = SummaryFetcher(
-            reactor, membership.protocol, membership.roster, view, boot, reconciler.reconsider
-        )
-        reconciler.mismatch.observers.append(self._summaries.update)
+        self._summaries = self._exchange_summaries(boot, membership, reconciler)
         return NodeParts(
             config=config,
             clock=reactor,
@@ -457,9 +440,61 @@ class Node(OrderedService):
                 reconciler.roles.checked,
             ),
             consensus=consensus,
-            adopted=self._ticket is not None and (journal.clean or not config.me.systems),
+            adopted=self._can_adopt(),
             shutdown=self.shutdown,
         )
+
+    def _make_membership(self, birth: int, boot: int, numbers: ClaimNumberSource) -> Membership:
+        """Construct the gossip layer. The database and the claim numbers follow its incarnation."""
+
+        def raised(incarnation: int) -> None:
+            self.journal.remember_incarnation(incarnation)
+            numbers.follow(incarnation)
+
+        membership = Membership(
+            self.config,
+            self.reactor,
+            self._rng,
+            self._seal,
+            birth=birth,
+            boot=boot,
+            raised=raised,
+            echo=self._echo,
+        )
+        membership.on_duplicate(self._duplicate_id)
+        return membership
+
+    def _make_consensus(
+        self, boot: int, membership: Membership, log: MembershipLogger
+    ) -> ConsensusService | None:
+        if self._consensus_state is None:
+            return None
+        store, configurable = self._consensus_state
+        return ConsensusService(
+            self.config.id, boot, self.reactor, self._rng, store, membership, configurable, log.warn
+        )
+
+    def _exchange_summaries(
+        self, boot: int, membership: Membership, reconciler: Reconciler
+    ) -> SummaryFetcher:
+        """Answer requests for configuration summaries (R7), and return what fetches them."""
+        protocol = membership.protocol
+        view = reconciler.cluster_view
+        # Registers itself with the protocol, which keeps it alive.
+        SummarySender(self._config, protocol, reconciler.former_holders.blocked)
+        fetcher = SummaryFetcher(
+            self.reactor, protocol, membership.roster, view, boot, reconciler.reconsider
+        )
+        reconciler.mismatch.observers.append(fetcher.update)
+        return fetcher
+
+    def _can_adopt(self) -> bool:
+        """Return whether this run takes over the resources of the previous one (R9).
+
+        That needs a valid ticket, and a *clean* state database: one that lists everything that run
+        held. An arbiter holds nothing, so the ticket is enough.
+        """
+        return self._ticket is not None and (self.journal.clean or not self.config.me.systems)
 
     def _start_addresses(self) -> None:
         parts = self.parts
@@ -505,11 +540,13 @@ class Node(OrderedService):
         """
         consensus = self.parts.consensus
         before = self._previous
+        # The *base* is the last version of this node's file that the cluster is known to have.
         if consensus is None or consensus.has_base:
             return
         revision = consensus.revision
         if before.revision or self.journal.clean or revision is None:
             return
+        # Newcomers have had no share of the data points yet.
         earlier_members = revision.members.keys() - {*revision.newcomers}
         if self.config.id in earlier_members:
             self.parts.reconciler.claim_added(before)
@@ -517,15 +554,22 @@ class Node(OrderedService):
     async def _leave(self) -> None:
         """Leave the cluster, or keep the resources if a graceful restart has set a deadline."""
         deadline = self.restart.deadline
-        addresses = self.parts.addresses
-        # A restart without a deadline hands everything over, and keeps only the memories.
         if deadline is None:
-            if not self.restart.stage.replaces:
-                self.restart.cancel()
-            await self.shutdown.leave((self.parts.state_hooks, self._scripts))
-            if self.restart.stage.replaces:
-                self.next_ticket = RestartTicket(deadline=0.0, memories=self.memories())
-            return
+            await self._hand_over()
+        else:
+            await self._keep_resources(deadline)
+
+    async def _hand_over(self) -> None:
+        """Release everything and leave. If the process restarts, keep only the memories."""
+        if not self.restart.stage.replaces:  # the process exits
+            self.restart.cancel()
+        await self.shutdown.leave((self.parts.state_hooks, self._scripts))
+        if self.restart.stage.replaces:  # the process executes the installed version
+            self.next_ticket = RestartTicket(deadline=0.0, memories=self.memories())
+
+    async def _keep_resources(self, deadline: float) -> None:
+        """Prepare the ticket with which the next run adopts the resources until `deadline`."""
+        addresses = self.parts.addresses
         if addresses is not None:
             await addresses.extend(deadline)
         self.next_ticket = self.restart.ticket(
