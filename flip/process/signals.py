@@ -42,6 +42,15 @@ _log = Logger()
 class Signals:
     """The daemon's signal handlers.
 
+    SIGTERM and SIGINT have three handlers in turn:
+
+    1. Until the reactor runs, `_repeat_when_running` postpones the signal.
+    2. The reactor installs its own handlers when it starts.
+    3. `_follow_reactor` then wraps those with `_stop_by`, which handles repeated signals.
+
+    Other signals go through `_install`, which replaces only the default action. The first handler
+    that `listen` gives a signal therefore stays.
+
     :param reactor: an `IReactorCore` that also has handlers for SIGTERM and SIGINT.
     :param output: the log destinations to reopen or flush.
     :param reload: reloads the configuration and logs the result.
@@ -64,7 +73,8 @@ class Signals:
             signal.signal(number, signal.SIG_IGN)
         self._install(signal.SIGHUP, self._on_hangup)
         if self._output.files:
-            signal.signal(signal.SIGUSR1, signal.SIG_DFL)  # twistd's handler would rotate again
+            # Let `_install` replace twistd's handler, which would rotate the log again.
+            signal.signal(signal.SIGUSR1, signal.SIG_DFL)
         self._install(signal.SIGUSR1, self._reopen_log)
         for number in (signal.SIGUSR2, signal.SIGTSTP):
             self._install(number, self._ignore)
@@ -72,8 +82,7 @@ class Signals:
         # those that were handled or ignored above.
         for number in signal.valid_signals() - CRASHES - HARMLESS - OWN:
             self._install(number, self._on_fatal_signal)
-        # The reactor installs its SIGTERM and SIGINT handlers when it starts, and records which
-        # signal arrived.
+        # The reactor's own handlers must still run, because they record which signal arrived.
         self._reactor.callWhenRunning(self._follow_reactor)
         for number in (signal.SIGTERM, signal.SIGINT):
             # Shell scripts start background jobs with SIGINT ignored; leave that unchanged.
@@ -101,10 +110,8 @@ class Signals:
             (signal.SIGTERM, self._reactor.sigTerm),
             (signal.SIGINT, self._reactor.sigInt),
         ):
-            if signal.getsignal(number) in (
-                stop,
-                self._repeat_when_running,
-            ):  # otherwise a debugger owns it
+            # Any other handler belongs to a debugger.
+            if signal.getsignal(number) in (stop, self._repeat_when_running):
                 signal.signal(number, self._stop_by(stop))
 
     def _stop_by(self, stop: Callable[..., None]) -> Callable[[int, FrameType | None], None]:

@@ -59,6 +59,9 @@ class Spool(Generic[T]):
     def finish(self, timeout: float) -> None:
         """Wait until all items are delivered, and make each later `put` wait as well.
 
+        If `start` was never called, this delivers the queued items itself, without a report of
+        dropped ones. Later items are then delivered only by a further call.
+
         :param timeout: the seconds from now after which all waiting stops.
         """
         if self._deadline is None:
