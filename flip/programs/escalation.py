@@ -19,8 +19,8 @@ class Escalation:
     """Decides which signal a program gets next, and when. The caller sends the signals.
 
     :param timeout: the seconds that the program may run.
-    :param grace: the part of `timeout` between SIGTERM and SIGKILL. If 0, SIGTERM is sent at the
-        timeout and SIGKILL `GRACE` seconds later.
+    :param grace: how long before the timeout SIGTERM is sent; at most `GRACE`. SIGKILL then follows
+        at the timeout. If 0, SIGTERM is sent at the timeout and SIGKILL `GRACE` seconds later.
     :ivar due: the time at which to call `escalate` next.
     :ivar reason: the cause of the termination.
     :ivar verdict: the error to report in place of the exit status, once a signal has been sent.

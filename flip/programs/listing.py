@@ -66,8 +66,11 @@ class ResourceListing:
     def lanes(self, system: str, members: Iterable[str]) -> list[Hashable]:
         """Return the other lanes of a job about `members`, if each system is a lane.
 
-        They are its successors, and a lane for each departed member, which orders its former
-        systems.
+        Suppose that "db" has moved from system "old" to "new". A job of "old" about it then also
+        occupies two lanes:
+
+        - "new", so that it stays in order with the jobs of that successor;
+        - ``(None, "db")``, so that it stays in order with those of other systems that had "db".
         """
         departed = self.departed(system, members)
         if not departed:

@@ -252,7 +252,7 @@ class ProgramQueue(Generic[T]):
         save(self._failed.values())
 
     def add(self, jobs: Iterable[Job[T]]) -> None:
-        """Queue jobs; each supersedes a failure to report a different state of its topic."""
+        """Queue jobs. Each ends the alarm about its topic, if a different state had failed."""
         for job in jobs:
             self._waiting[job] = None
             backlog = self._topics.setdefault(job.topic, [])
@@ -376,7 +376,7 @@ class ProgramQueue(Generic[T]):
 
     def _dispatch(self) -> None:
         """Start a run in each lane that is ready, and schedule the jobs that are not due yet."""
-        self._report(())  # the alarms that `add` has ended
+        self._report(changed=())  # only the alarms that `add` has ended
         now = self._clock.seconds()
         ready = self._ready()
         # The lane that has waited longest comes first, in case not all of them can run.
@@ -384,35 +384,39 @@ class ProgramQueue(Generic[T]):
         for lane in sorted(ready, key=lambda lane: self._started.get(lane, never)):
             # A call that cannot start ends at once, and its end may replace other jobs.
             jobs = [job for job in ready[lane] if job in self._waiting]
-            has_capacity = len(self._runs) != self._rules.most_running
-            if jobs and has_capacity and not self._timers.stopped:
+            if jobs and self._has_capacity() and not self._timers.stopped:
                 self._started[lane] = now
                 chosen, calls = self._kind.begin(jobs)
                 self._start(lane, _Run(chosen, calls))
         due_times = [job.due for job in self._waiting if job.due > now]
-        if due_times or self.idle:
-            next_due = min(due_times, default=now)
-            self._wake_or_close(max(DELAY, next_due - now))
+        if due_times:
+            self._wake(max(DELAY, min(due_times) - now))
+        elif self.idle:
+            self._wake_or_close()  # ends a `drain`
+        # Otherwise the end of a run schedules the next dispatch.
+
+    def _has_capacity(self) -> bool:
+        limit = self._rules.most_running
+        return limit is None or len(self._runs) < limit
 
     def _ready(self) -> dict[Hashable, list[Job[T]]]:
         """Return the due jobs that wait neither for a call nor for a job of a different lane."""
         now = self._clock.seconds()
-        blocked = object()
-        # For each occupied lane, the lane of the ready jobs that have reserved it, or `blocked`.
-        # Jobs of one lane do not hold up each other here, because they may run together.
-        reserved_by: dict[Hashable, object] = {
-            lane: blocked for job in self.running for lane in self._lanes(job)
-        }
+        blocked = {lane for job in self.running for lane in self._lanes(job)}
+        # For each lane that ready jobs occupy, their own lane. Jobs with the same own lane do not
+        # hold up each other here, because they may run together.
+        reserved_by: dict[Hashable, Hashable] = {}
         ready: dict[Hashable, list[Job[T]]] = {}
         for job in self._waiting:
             if job.due > now:
                 continue
             lanes = self._lanes(job)
-            if all(reserved_by.get(lane, job.lane) == job.lane for lane in lanes):
+            rivals = (reserved_by[lane] != job.lane for lane in lanes if lane in reserved_by)
+            if blocked.isdisjoint(lanes) and not any(rivals):
                 reserved_by |= dict.fromkeys(lanes, job.lane)
                 ready.setdefault(job.lane, []).append(job)
             else:  # later jobs must not overtake this one
-                reserved_by |= dict.fromkeys(lanes, blocked)
+                blocked.update(lanes)
         return ready
 
     def _start(self, lane: Hashable, run: _Run[T]) -> None:
