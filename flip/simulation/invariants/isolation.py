@@ -18,12 +18,16 @@ from flip.wire.messages import Status
 class Isolated(Invariant):
     """R1 and `on_isolation`: a node notices that it lost quorum, and releases if so configured.
 
-    A running node must know that it has no quorum once it has reached the same minority, even with
-    indirect probes, for `rotation + ping_timeout * stretch` plus the time in which acks may still
-    arrive, by its own clock. After a further `ping_timeout` and the time for the hooks
-    (`queueing`), its machine must serve nothing of a system that releases on isolation, unless
-    `down` fails there. The bounds use the largest probe stretch and the slowest clock since the
-    isolation began. They begin only when restarting peers no longer make up its quorum.
+    Two bounds apply while a running node reaches the same minority, even with indirect probes:
+
+    1. It must know that it has no quorum after the time to probe every peer once (`rotation`), plus
+       one probe (`ping_timeout * stretch`), plus the time in which acks may still arrive.
+    2. After a further `ping_timeout` and the time for the hooks (`queueing`), its machine must
+       serve nothing of a system that releases on isolation, unless `down` fails there.
+
+    The *stretch* is the factor by which a node's poor local health lengthens its probes. The bounds
+    use the largest stretch and the slowest rate of the node's clock since the isolation began. They
+    begin only when restarting peers no longer make up its quorum.
 
     Acks may still arrive because an earlier probe can succeed: packets sent before a partition are
     delivered, and an ack does not show what has happened since. This lasts `2 * ping_timeout`, or
@@ -70,37 +74,52 @@ class Isolated(Invariant):
 
     def _check(self, machine: Machine, alone: float) -> None:
         """Check a machine that has been isolated for `alone` seconds, and set the next deadline."""
-        config = self.truth.configs.slowest
-        stretch = machine.beliefs.probe_multiplier
-        slowdown = 1 / (1 + machine.drift)
-        # Keep the worst values of this isolation; one that has only just begun starts afresh.
-        if alone >= SLACK:
-            stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
-            slowdown = max(slowdown, self._slowdown.get(machine.id, slowdown))
-        self._stretch[machine.id] = stretch
-        self._slowdown[machine.id] = slowdown
-        probe_time = config.ping_timeout * stretch * slowdown
-        last_ack = max(2 * config.ping_timeout * slowdown, min(self._longest_answer, probe_time))
-        notice_bound = rotation(config) * slowdown + probe_time + last_ack + SLACK
+        self._record_worst_conditions(machine, alone)
+        notice_bound = self._notice_bound(machine)
         if alone > notice_bound and machine.beliefs.has_quorum:
             raise self.violated(
                 f"{machine.id} reports quorum although it has been isolated for {alone:.3f} s"
             )
+        ping_timeout = self.truth.configs.slowest.ping_timeout
         bounds = [notice_bound]
         for system in machine.config.systems.values():
             if system.on_isolation == "release" and not self._hindered(machine, system.name):
-                hooks = queueing(system, (machine,))
-                release_bound = notice_bound + (config.ping_timeout + hooks) * slowdown
-                held = [datum for name, datum in machine.served if name == system.name]
-                if alone > release_bound and held:
-                    raise self.violated(
-                        f"{machine.id} still serves {held} after {alone:.3f} s of isolation"
-                    )
+                release_time = ping_timeout + queueing(system, (machine,))
+                release_bound = notice_bound + release_time * self._slowdown[machine.id]
+                if alone > release_bound:
+                    self._check_released(machine, system.name, alone)
                 bounds.append(release_bound)
         # Check again at the next bound; after the last one, keep checking periodically.
         later = [seconds for seconds in bounds if seconds >= alone]
-        wait = min(later) - alone if later else config.ping_timeout
+        wait = min(later) - alone if later else ping_timeout
         self._due = min(self._due, self.world.now + wait + SLACK)
+
+    def _record_worst_conditions(self, machine: Machine, alone: float) -> None:
+        """Update a machine's `_stretch` and `_slowdown`; a new isolation starts them afresh."""
+        stretch = machine.beliefs.probe_multiplier
+        slowdown = 1 / (1 + machine.drift)
+        if alone >= SLACK:
+            # If no stretch was recorded, assume the largest possible one.
+            stretch = max(stretch, self._stretch.get(machine.id, STRETCH))
+            slowdown = max(slowdown, self._slowdown.get(machine.id, slowdown))
+        self._stretch[machine.id] = stretch
+        self._slowdown[machine.id] = slowdown
+
+    def _notice_bound(self, machine: Machine) -> float:
+        """Return the seconds of isolation after which a node must know that it has no quorum."""
+        config = self.truth.configs.slowest
+        slowdown = self._slowdown[machine.id]
+        probe_time = config.ping_timeout * self._stretch[machine.id] * slowdown
+        slowest_ack = min(self._longest_answer, probe_time)  # a later one is ignored
+        last_ack = max(2 * config.ping_timeout * slowdown, slowest_ack)
+        return rotation(config) * slowdown + probe_time + last_ack + SLACK
+
+    def _check_released(self, machine: Machine, system: str, alone: float) -> None:
+        held = [datum for name, datum in machine.served if name == system]
+        if held:
+            raise self.violated(
+                f"{machine.id} still serves {held} after {alone:.3f} s of isolation"
+            )
 
 
 class LiveNextOwner(Invariant):
@@ -149,7 +168,10 @@ class LiveNextOwner(Invariant):
         return self.world.now - self._ended.get(id, self.world.now)
 
     def _yields(self, machine: Machine, call: HookCall, bound: float) -> bool:
-        """Return whether the node is leaving, ineligible, or yielding to a live peer's claim."""
+        """Return whether the node is leaving, ineligible, or yielding to a live peer's claim.
+
+        :param bound: the seconds for which a dead peer may still be taken for a live one.
+        """
         claims = machine.beliefs.rival_claims((call.system, call.datum))
         record = machine.beliefs.record
         claimants = (id for id, phase in claims.items() if phase is not Phase.UNSURE)

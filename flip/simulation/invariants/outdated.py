@@ -2,6 +2,9 @@
 
 Configurations are ordered by rank: `config_version`, and then the digest. A node is outdated if a
 peer runs a configuration with a higher rank and a different digest.
+
+A *summary* tells a peer over UDP what a configuration contains, including its lists of data points,
+without which claims cannot be decoded. Earlier releases of flip have no summaries.
 """
 
 from __future__ import annotations
@@ -72,6 +75,10 @@ class QuorumSide:
     def __init__(self, machines: Collection[Machine]) -> None:
         self.machines = machines
         self.newest = max((machine.config for machine in machines), key=rank_of)
+        # Files of equal rank can differ in what the digest omits, so each of these may count.
+        self._on_newest_rank = [
+            machine for machine in machines if rank_of(machine.config) == rank_of(self.newest)
+        ]
         ranks = {rank_of(machine.config) for machine in machines}
         self.outdated = [
             machine
@@ -82,7 +89,8 @@ class QuorumSide:
     def acquirers(self, point: Point) -> list[Machine]:
         """Return the up-to-date servers that can serve, or else the outdated ones that may."""
         name = point[0]
-        # Beside outdated nodes, any state better than `failing` can serve (R7).
+        # The states are ordered from best (FIT) to worst. Normally only FIT counts, but beside
+        # outdated nodes so does any state better than FAILING, of which DRAINED is the last (R7).
         worst_able = EligibilityState.DRAINED if self.outdated else EligibilityState.FIT
         able = [
             machine
@@ -96,37 +104,46 @@ class QuorumSide:
         return [machine for machine in chosen if machine.placement.connected(name)]
 
     def _may_serve(self, outdated: Machine, point: Point) -> bool:
-        # Files of equal rank can differ in what the digest omits, and none of them is the newest.
-        configs = [machine.config for machine in self.machines]
-        newest = [config for config in configs if rank_of(config) == rank_of(self.newest)]
-        return all(is_unchanged(outdated.config, config, point) for config in newest)
+        return all(
+            is_unchanged(outdated.config, peer.config, point) for peer in self._on_newest_rank
+        )
 
     def is_obstructed(self, machine: Machine, point: Point) -> bool:
-        """Return whether a machine has one of the excuses that `Served` lists."""
+        """Return whether different configurations excuse a machine from acquiring a data point."""
         name, datum = point
-        if datum in self.newest.systems[name].fenced:
-            return True  # a lease barrier after a change; not the watchdog `fence`
-        if not machine.config.servers.keys() >= {*self.newest.servers_of(name)}:
-            return True  # the system has a server that it does not list
+        return (
+            datum in self.newest.systems[name].fenced  # a lease barrier, not the watchdog `fence`
+            or self._lacks_a_server(machine, name)
+            or self._awaits_absent_server(machine, name)
+            or (machine in self.outdated and self._yields_to_earlier_version(name))
+            or (machine.exclusive(name) and not self._has_voters(machine, point))
+            or self._cannot_read_a_rival(machine, name)
+        )
+
+    def _lacks_a_server(self, machine: Machine, name: str) -> bool:
+        """Return whether the newest configuration gives a system a server unknown to a machine."""
+        return any(id not in machine.config.servers for id in self.newest.servers_of(name))
+
+    def _awaits_absent_server(self, machine: Machine, name: str) -> bool:
+        """Return whether a node sees a server of a system as present that is not on this side."""
         absent = {*machine.config.servers_of(name)} - {peer.id for peer in self.machines}
-        if any(machine.beliefs.state(id).present for id in absent):
-            return True  # it waits for a server that is not on this side
-        if machine in self.outdated and self._yields_to_earlier_release(name):
-            return True
-        if machine.exclusive(name) and not self._has_voters(machine, point):
-            return True
+        return any(machine.beliefs.state(id).present for id in absent)
+
+    def _cannot_read_a_rival(self, machine: Machine, name: str) -> bool:
+        """Return whether a node cannot decode the claims of some server of a system."""
         rivals = [peer for peer in self.machines if name in peer.config.me.systems]
         return any(cannot_read_claims(machine, peer) for peer in rivals)
 
-    def _yields_to_earlier_release(self, name: str) -> bool:
-        """Return whether an earlier release of flip keeps outdated nodes from serving a system.
+    def _yields_to_earlier_version(self, name: str) -> bool:
+        """Return whether an earlier version of flip keeps outdated nodes from serving a system.
 
         It does if only such nodes run the newest configuration, because they send no summary of it,
         or if one of those that run it serves the system, because it would not give way.
         """
-        newest = [peer for peer in self.machines if rank_of(peer.config) == rank_of(self.newest)]
-        earlier = [peer for peer in newest if not _has_summaries(peer)]
-        return earlier == newest or any(name in peer.config.me.systems for peer in earlier)
+        without_summaries = [peer for peer in self._on_newest_rank if not _has_summaries(peer)]
+        if without_summaries == self._on_newest_rank:
+            return True
+        return any(name in peer.config.me.systems for peer in without_summaries)
 
     def _has_voters(self, claimant: Machine, point: Point) -> bool:
         """Return whether the connected voters that would grant the request are a majority."""
@@ -161,6 +178,7 @@ def cannot_read_claims(reader: Machine, peer: Machine) -> bool:
         return False
     if _has_summaries(reader) and _has_summaries(peer):  # a summary carries the lists over UDP
         return False
+    # The lists are also in the peer's revision, if the reader has moved past it and still has it.
     revision = max(peer.config.revision, 1)  # the first revision has the file that all nodes ran
     is_stored = revision < reader.config.revision and revision in reader.disk.revisions
     return not is_stored and reader.beliefs.lacks_data_list(peer.id)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from functools import partial
 from itertools import combinations
+from typing import NamedTuple
 
 from flip.config import System
 from flip.exclusive.lease import DRIFT
@@ -31,6 +32,13 @@ SCHEDULING = 0.01  # seconds allowed for calls scheduled at the same instant
 # A data point and two machines that both serve it.
 _Pair = tuple[Point, str, str]
 _Holding = tuple[str, Point]  # a machine and a data point that it serves
+
+
+class _Awareness(NamedTuple):
+    """The moment at which both machines of an overlap knew of it and could end it."""
+
+    since: float
+    backlog: float  # the longer `Overlaps._backlog` of the two at that moment, in seconds
 
 
 class Overlaps(Invariant):
@@ -79,8 +87,7 @@ class Overlaps(Invariant):
         self._pairs: dict[_Pair, float] = {}  # the start time of each overlap
         # The start times of the running hooks, by machine.
         self._hooks: defaultdict[str, dict[Point, float]] = defaultdict(dict)
-        # The `_pairs` whose time is running: since when, and the longer `_backlog` at that moment.
-        self._aware: dict[_Pair, tuple[float, float]] = {}
+        self._aware: dict[_Pair, _Awareness] = {}  # the `_pairs` whose time is running
         self._fault_changed = False  # whether a fault started or ended in this step
         self._lossy = False  # `GroundTruth.lossy` after the last fault
         self._resent_by = 0.0  # the time by which every lost ping has been resent
@@ -167,10 +174,10 @@ class Overlaps(Invariant):
                 self._aware.pop(pair, None)
                 continue
             if pair not in self._aware:
-                self._aware[pair] = now, max(map(self._backlog, (first, second)))
-            since_known, backlog = self._aware[pair]
-            known_for = now - since_known
-            if known_for > self._bound(pair) + backlog:
+                self._aware[pair] = _Awareness(now, max(map(self._backlog, (first, second))))
+            awareness = self._aware[pair]
+            known_for = now - awareness.since
+            if known_for > self._bound(pair) + awareness.backlog:
                 raise self.violated(
                     f"{first} and {second} both serve {datum} {known_for:.3f} s"
                     " after noticing the conflict"
@@ -269,6 +276,16 @@ class Exclusive(Invariant):
     renames or regroups it. A data point that a machine held when its system became exclusive there
     is exempt until it is released, or until the node has run for a lease and long enough for every
     `down` hook.
+
+    Each exemption ends by a timer, which carries its start time and does nothing if the recorded
+    start has changed since:
+
+    ======================  ==================  =====================  ================
+    exemption               holdings in         timer started by       timer calls
+    ======================  ==================  =====================  ================
+    neither flip nor guard  `_exempt`           `_start_cleanup_time`  `_end_exemption`
+    newly exclusive         `_ungranted_since`  `_await_grant`         `_require_grant`
+    ======================  ==================  =====================  ================
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -283,9 +300,11 @@ class Exclusive(Invariant):
         self._kernel_enforced: set[_Holding] = set()  # by address lifetime or fence
         self._exempt: set[_Holding] = set()  # served while neither flip nor its guard ran
         # The holdings from before their system became exclusive, and when their timer started.
-        self._ungranted: dict[_Holding, float] = {}
+        self._ungranted_since: dict[_Holding, float] = {}
 
-        self._guarded: dict[str, float] = {}  # since when each exempt machine is guarded again
+        self._guarded_since: dict[
+            str, float
+        ] = {}  # since when each exempt machine is guarded again
         self._unguarded_since: dict[Point, float] = {}  # the start of each present overlap
         self._unguarded = 0.0  # the seconds of the overlaps that have ended
 
@@ -301,18 +320,18 @@ class Exclusive(Invariant):
 
     def _await_grant(self, machine: Machine, point: Point) -> None:
         """Exempt a data point that has become exclusive until its node has had time to react."""
-        self._ungranted[machine.id, point] = since = self.world.now
+        self._ungranted_since[machine.id, point] = since = self.world.now
         system = self._system(machine, point[0])
         allowed = system.lease / (1 - DRIFT) + self._cleanup_time(machine, point[0])
         self.world.schedule(allowed, partial(self._require_grant, machine, point, since))
 
     def _require_grant(self, machine: Machine, point: Point, since: float) -> bool:
         """End the exemption that `_await_grant` began at `since`, unless it has begun again."""
-        if self._ungranted.get((machine.id, point)) == since and machine.running:
+        if self._ungranted_since.get((machine.id, point)) == since and machine.running:
             if machine.hindered or machine.guards_starve:
                 self._await_grant(machine, point)
             else:
-                del self._ungranted[machine.id, point]
+                del self._ungranted_since[machine.id, point]
                 self._check(point)
         return False
 
@@ -356,11 +375,14 @@ class Exclusive(Invariant):
                 self._holdings_of[resource].discard(holding)
             self._kernel_enforced.discard(holding)
             self._exempt.discard(holding)
-            self._ungranted.pop(holding, None)
+            self._ungranted_since.pop(holding, None)
             self._check(point)
 
     def _check_other_names(self, machine: Machine, point: Point) -> None:
-        """Check that no machine holds a new owner's resource under a former or later name."""
+        """Check that no machine holds a new owner's resource under a former or later name.
+
+        A name that the new owner's own configuration gives the resource is left to `_check`.
+        """
         for resource in sorted(self._resources[machine.id, point]):
             for id, (name, datum) in sorted(self._holdings_of[resource]):
                 system = machine.config.systems.get(name)
@@ -368,7 +390,9 @@ class Exclusive(Invariant):
                 is_current_name = listed and resource in resources(system, datum)
                 if id == machine.id or is_current_name:
                     continue
-                if self._is_bound(id, (name, datum)) and self._is_bound(machine.id, point):
+                if self._has_no_exemption(id, (name, datum)) and self._has_no_exemption(
+                    machine.id, point
+                ):
                     raise self.violated(
                         f"split brain: {machine.id} holds {point[1]} of {point[0]} while {id} holds"
                         f" it as {datum} of {name}"
@@ -379,18 +403,27 @@ class Exclusive(Invariant):
 
         Any process event also restarts the machine's `_await_grant` timers.
         """
-        for id, point in list(self._ungranted):
+        for id, point in list(self._ungranted_since):
             if id == machine.id:
                 self._await_grant(machine, point)
         if machine.guarded:
-            exempt = {point for id, point in self._exempt if id == machine.id}
-            if exempt and machine.id not in self._guarded:
-                self._guarded[machine.id] = since = self.world.now
-                for name in {name for name, _ in exempt}:
-                    end_exemption = partial(self._end_exemption, machine, name, since)
-                    self.world.schedule(self._cleanup_time(machine, name), end_exemption)
+            self._start_cleanup_time(machine)
+        else:
+            self._exempt_unenforced(machine)
+
+    def _start_cleanup_time(self, machine: Machine) -> None:
+        """Schedule the end of the exemptions of a machine that runs flip or a guard again."""
+        exempt = {point for id, point in self._exempt if id == machine.id}
+        if not exempt or machine.id in self._guarded_since:
             return
-        self._guarded.pop(machine.id, None)
+        self._guarded_since[machine.id] = since = self.world.now
+        for name in {name for name, _ in exempt}:
+            end_exemption = partial(self._end_exemption, machine, name, since)
+            self.world.schedule(self._cleanup_time(machine, name), end_exemption)
+
+    def _exempt_unenforced(self, machine: Machine) -> None:
+        """Exempt the holdings that nothing ends, on a machine with neither flip nor a guard."""
+        self._guarded_since.pop(machine.id, None)
         for point in sorted(machine.served):
             if (machine.id, point) in self._resources and not self._is_enforced(machine, point):
                 self._exempt.add((machine.id, point))
@@ -410,7 +443,7 @@ class Exclusive(Invariant):
 
         If a fault hinders its hooks at this moment, the exemption stays.
         """
-        if self._guarded.get(machine.id) == since and not machine.hindered:
+        if self._guarded_since.get(machine.id) == since and not machine.hindered:
             for point in sorted(machine.served):
                 if point[0] == name:
                     self._exempt.discard((machine.id, point))
@@ -424,9 +457,11 @@ class Exclusive(Invariant):
     def _check(self, point: Point) -> None:
         """Check that at most one owner is not exempt, and measure the exempt overlaps."""
         owners = self._owners[point]
-        bound = [id for id in sorted(owners) if self._is_bound(id, point)]
-        if len(bound) > 1:
-            raise self.violated(f"split brain: {' and '.join(bound)} hold {point[1]} of {point[0]}")
+        liable = [id for id in sorted(owners) if self._has_no_exemption(id, point)]
+        if len(liable) > 1:
+            raise self.violated(
+                f"split brain: {' and '.join(liable)} hold {point[1]} of {point[0]}"
+            )
         if len(owners) > 1:
             self._unguarded_since.setdefault(point, self.world.now)
         else:
@@ -435,15 +470,15 @@ class Exclusive(Invariant):
 
     def leases(self, id: str, point: Point) -> bool:
         """Return whether a machine serves a data point that needs a lease."""
-        return (id, point) in self._resources and (id, point) not in self._ungranted
+        return (id, point) in self._resources and (id, point) not in self._ungranted_since
 
     def binds(self, id: str, point: Point) -> bool:
         """Return whether a machine serves a data point under a lease, and is not exempt."""
-        return self.leases(id, point) and self._is_bound(id, point)
+        return self.leases(id, point) and self._has_no_exemption(id, point)
 
-    def _is_bound(self, id: str, point: Point) -> bool:
+    def _has_no_exemption(self, id: str, point: Point) -> bool:
         """Return whether neither exemption applies to a holding."""
-        return (id, point) not in self._exempt and (id, point) not in self._ungranted
+        return (id, point) not in self._exempt and (id, point) not in self._ungranted_since
 
 
 class LeaseStability(Invariant):

@@ -37,47 +37,48 @@ _DRIFT_MARGIN = 1.1  # a node measures `OVERLAP` by its own clock, which may run
 class _History:
     """What is true of one system; all collections hold machine IDs.
 
-    `owner`, `since`, `settled` and `overlaps` describe one term, and `replace_owner` resets them.
-    `barred`, `served` and `replaced` say whose data may be stale, and `forgive` resets them.
+    `owner`, `learning_since`, `settled` and `overlap_since` describe one term, and `replace_owner`
+    resets them. `barred`, `established` and `replaced` say whose data may be stale, and `forgive`
+    resets them.
 
-    :ivar passed: when each role check could last pass.
+    :ivar passed_at: when each role check could last pass.
     :ivar owner: the machine that acquired last, while its role check has certainly passed since.
-    :ivar since: when the time that a quorum needs to learn of `owner` last restarted.
+    :ivar learning_since: when the time that a quorum needs to learn of `owner` last restarted.
     :ivar settled: whether a quorum has had time to learn of `owner`, and no primary has missed it.
-    :ivar overlaps: since when each has been able to reach `owner`, and has certainly passed.
+    :ivar overlap_since: since when each has been able to reach `owner` and has certainly passed.
     :ivar barred: the machines that have passed beside `owner` for longer than `OVERLAP`.
     :ivar appointed: the machines that an operator has named since the last acquisition.
-    :ivar denied: when each role check could last give a result that counts as a standby.
-    :ivar known: since when a majority has reported each serving machine as the latest owner.
-    :ivar served: the machines that were `known` for long enough, and were not demoted since.
-    :ivar replaced: those of `served` after which a different machine has served.
+    :ivar denied_at: when each role check could last give a result that counts as a standby.
+    :ivar known_since: since when a majority has named each serving machine as the latest owner.
+    :ivar established: the machines that were so named for long enough, and not demoted since.
+    :ivar replaced: those of `established` after which a different machine has served.
     """
 
     settings: System
-    passed: dict[str, float] = field(default_factory=dict)
+    passed_at: dict[str, float] = field(default_factory=dict)
     owner: str | None = None
-    since: float = 0.0
+    learning_since: float = 0.0
     settled: bool = False
-    overlaps: dict[str, float] = field(default_factory=dict)
+    overlap_since: dict[str, float] = field(default_factory=dict)
     barred: set[str] = field(default_factory=set)
     appointed: set[str] = field(default_factory=set)
-    denied: dict[str, float] = field(default_factory=dict)
-    known: dict[str, float] = field(default_factory=dict)
-    served: set[str] = field(default_factory=set)
+    denied_at: dict[str, float] = field(default_factory=dict)
+    known_since: dict[str, float] = field(default_factory=dict)
+    established: set[str] = field(default_factory=set)
     replaced: set[str] = field(default_factory=set)
 
     def forgive(self, id: str) -> None:
         """Forget that a machine's data may be stale."""
         self.barred.discard(id)
-        self.served.discard(id)
+        self.established.discard(id)
         self.replaced.discard(id)
 
     def replace_owner(self, owner: str | None, now: float) -> None:
         """Begin a term; None means that no machine is certainly the owner."""
         self.owner = owner
-        self.since = now
+        self.learning_since = now
         self.settled = False
-        self.overlaps.clear()
+        self.overlap_since.clear()
 
 
 class FollowsPrimary(Invariant):
@@ -129,9 +130,9 @@ class FollowsPrimary(Invariant):
         if after.present:
             return
         for history in self._histories.values():
-            since_passed = self.world.now - history.passed.get(machine.id, -math.inf)
+            since_passed = self.world.now - history.passed_at.get(machine.id, -math.inf)
             if member == history.owner and since_passed < self._notice_time(history, machine):
-                history.since = self.world.now
+                history.learning_since = self.world.now
                 history.settled = False
 
     def stepped(self, now: float) -> None:
@@ -155,11 +156,11 @@ class FollowsPrimary(Invariant):
             if history is None or history.settings.role_check != system.role_check:
                 # Earlier results are unknown, so each check may just have passed or denied.
                 history = _History(
-                    system, passed=dict.fromkeys(self.world.machines, self.world.now)
+                    system, passed_at=dict.fromkeys(self.world.machines, self.world.now)
                 )
-                history.denied = dict(history.passed)
+                history.denied_at = dict(history.passed_at)
             elif disks_lost != self._disks_lost:
-                history = _History(system, passed=history.passed, denied=history.denied)
+                history = _History(system, passed_at=history.passed_at, denied_at=history.denied_at)
             self._histories[name] = history
             self._follow(history)
         self._disks_lost = disks_lost
@@ -178,7 +179,7 @@ class FollowsPrimary(Invariant):
         now = self.world.now
         name = history.settings.name
         results = {server.id: role_passes(server, name) for server in self._servers(history)}
-        history.passed |= {id: now for id, passes in results.items() if passes is not False}
+        history.passed_at |= {id: now for id, passes in results.items() if passes is not False}
         passing = {id for id, passes in results.items() if passes}
         self._follow_replacements(history)
         self._follow_demotions(history, results.keys())
@@ -196,13 +197,15 @@ class FollowsPrimary(Invariant):
         now = self.world.now
         owner = self.world[owner_id]
         if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.working):
-            history.since = now
-        history.settled |= now - history.since > self.truth.settling
+            history.learning_since = now
+        history.settled |= now - history.learning_since > self.truth.settling
         together = [id for id in servers if self._in_touch(id, owner_id)]
-        history.overlaps = {id: history.overlaps.get(id, now) for id in together if id in passing}
+        history.overlap_since = {
+            id: history.overlap_since.get(id, now) for id in together if id in passing
+        }
         for id in together:
             time_to_learn = self._notice_time(history, self.world[id]) + self.truth.settling
-            if now - history.overlaps.get(id, now) > OVERLAP * _DRIFT_MARGIN + time_to_learn:
+            if now - history.overlap_since.get(id, now) > OVERLAP * _DRIFT_MARGIN + time_to_learn:
                 history.barred.add(id)
 
     def _follow_replacements(self, history: _History) -> None:
@@ -216,18 +219,18 @@ class FollowsPrimary(Invariant):
         }
         votes = Counter(owners.values())
         # The machines that serve, and that both they themselves and a majority name as the owner.
-        history.known = {
-            id: history.known.get(id, now)
+        history.known_since = {
+            id: history.known_since.get(id, now)
             for id, owner in owners.items()
             if id == owner
             and 2 * votes[id] > len(self.world.machines)
             and self.world[id].held(name)
         }
         slowness = max(machine.slowness for machine in self.world.machines.values())
-        for id, since in history.known.items():
+        for id, since in history.known_since.items():
             if now - since > STORED + CALLS * slowness:
-                history.replaced = history.served - {id}
-                history.served.add(id)
+                history.replaced = history.established - {id}
+                history.established.add(id)
 
     def _follow_demotions(self, history: _History, servers: Collection[str]) -> None:
         """Forgive the machines that may have seen themselves demoted, or are no servers."""
@@ -236,35 +239,40 @@ class FollowsPrimary(Invariant):
         assert check is not None
         for id, machine in self.world.machines.items():
             if id not in servers:
-                history.denied[id] = self.world.now
-                listed = name in machine.config.me.systems and not machine.retired
-                if listed and (id in history.served or id in history.known):
-                    history.replaced.clear()  # it may have been their successor
-                history.forgive(id)
+                self._forgive_non_server(history, machine, id)
                 continue
             if role_may_deny(machine, name):
-                history.denied[id] = self.world.now
+                history.denied_at[id] = self.world.now
             if machine.node is None:
                 continue
             # A standby result clears a node only beside a primary (R11). With the `standby`
             # setting it is enough alone, unless the node is known to be stale.
-            conclusive = check.standby is not None and id not in history.replaced | history.barred
-            counts = conclusive or any(_primaries_known_to(machine, name))
-            if self._may_be_standby(history, machine) and counts:
+            is_stale = id in history.replaced or id in history.barred
+            suffices_alone = check.standby is not None and not is_stale
+            standby_clears = suffices_alone or any(_primaries_known_to(machine, name))
+            self._prolong_denial(history, machine)
+            if self._may_be_standby(history, machine) and standby_clears:
                 history.forgive(id)
 
-    def _may_be_standby(self, history: _History, machine: Machine) -> bool:
-        """Return whether a node can still be acting on a result that counts as a standby.
+    def _forgive_non_server(self, history: _History, machine: Machine, id: str) -> None:
+        """Forgive a machine that does not serve the system, or does with a different role check."""
+        history.denied_at[id] = self.world.now
+        listed = history.settings.name in machine.config.me.systems and not machine.retired
+        if listed and (id in history.established or id in history.known_since):
+            history.replaced.clear()  # it may have been their successor
+        history.forgive(id)
 
-        For a node that is not running, this also extends that time.
-        """
-        if machine.id not in history.denied:
+    def _prolong_denial(self, history: _History, machine: Machine) -> None:
+        """Keep the standby result of a frozen node current, because it gets no newer one."""
+        if not machine.running and self._may_be_standby(history, machine):
+            history.denied_at[machine.id] = self.world.now
+
+    def _may_be_standby(self, history: _History, machine: Machine) -> bool:
+        """Return whether a node can still be acting on a result that counts as a standby."""
+        if machine.id not in history.denied_at:
             return False
-        denied = history.denied[machine.id]
-        notice_time = self._notice_time(history, machine)
-        if not machine.running and self.world.now - denied < notice_time:
-            history.denied[machine.id] = self.world.now  # a frozen node gets no newer result
-        return self.world.now - denied < notice_time
+        age = self.world.now - history.denied_at[machine.id]
+        return age < self._notice_time(history, machine)
 
     def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
         """Check an owner that gives up its role."""
@@ -281,7 +289,10 @@ class FollowsPrimary(Invariant):
             return
         self._follow(history)
         own_term = beliefs.role_report(machine.id, name).term
-        if own_term.owner != machine.id or self._may_be_standby(history, machine):
+        if own_term.owner != machine.id:
+            return
+        self._prolong_denial(history, machine)
+        if self._may_be_standby(history, machine):
             return
         latest = beliefs.term(name)
         if latest.appointed and latest.owner != machine.id:
@@ -311,30 +322,36 @@ class FollowsPrimary(Invariant):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check an acquisition, or the release by an owner that still passes."""
         history = self._histories.get(call.system)
-        id = machine.id
         if history is None or machine.node is None or machine not in self._servers(history):
             return
         self._follow(history)
-        releases = call.event == "down" and id == history.owner and history.settled
-        if releases and machine.beliefs.defers_to_primary(call.system):
-            raise self.violated(f"{id} yields {call.datum}, although it is the latest primary")
-        if call.event != "alive" or (call.system, call.datum) in machine.served:
-            return
-        if not begins(machine, call) or machine.beliefs.claim((call.system, call.datum)) is None:
-            return
-        self._check_acquisition(history, machine, call.datum)
-        history.appointed.discard(id)
-        # No term begins while an operator's choice is pending, or by a node that sees no peers.
-        if id != history.owner and not history.appointed and not machine.blind:
-            history.replace_owner(id, self.world.now)
+        if call.event == "down":
+            self._check_release(history, machine, call)
+        elif _is_acquisition(machine, call):
+            self._check_acquisition(history, machine, call.datum)
+            self._record_acquisition(history, machine)
+
+    def _check_release(self, history: _History, machine: Machine, call: HookCall) -> None:
+        """Check that a settled owner does not yield to a different primary."""
+        is_settled_owner = machine.id == history.owner and history.settled
+        if is_settled_owner and machine.beliefs.defers_to_primary(call.system):
+            raise self.violated(
+                f"{machine.id} yields {call.datum}, although it is the latest primary"
+            )
+
+    def _record_acquisition(self, history: _History, machine: Machine) -> None:
+        """Begin a new owner's term, unless an operator's choice is pending or it sees no peers."""
+        history.appointed.discard(machine.id)
+        if machine.id != history.owner and not history.appointed and not machine.blind:
+            history.replace_owner(machine.id, self.world.now)
 
     def _check_acquisition(self, history: _History, machine: Machine, datum: str) -> None:
         """Check that a node is primary, is not stale, and does not displace a settled owner."""
         id = machine.id
         owner = history.owner
-        passed = history.passed.get(id, -math.inf)
+        passed = history.passed_at.get(id, -math.inf)
         # A result from before a freeze or a graceful restart ages only from when the node resumed.
-        if machine.beliefs.adopted_resources or id in history.passed:
+        if machine.beliefs.adopted_resources or id in history.passed_at:
             passed = max(passed, self._resumed.get(id, passed))
         if self.world.now - passed > self._notice_time(history, machine):
             raise self.violated(f"{id} acquires {datum}, although it is not primary")
@@ -344,6 +361,14 @@ class FollowsPrimary(Invariant):
             raise self.violated(f"{id} acquires {datum}, although it was replaced")
         if owner is not None and owner != id and history.settled and machine.state(owner).present:
             raise self.violated(f"{id} takes {datum} from {owner}, which is still primary")
+
+
+def _is_acquisition(machine: Machine, call: HookCall) -> bool:
+    """Return whether a hook begins to activate a claimed data point that is not served yet."""
+    point = call.system, call.datum
+    if call.event != "alive" or point in machine.served:
+        return False
+    return begins(machine, call) and machine.beliefs.claim(point) is not None
 
 
 def _primaries_known_to(machine: Machine, system: str) -> Iterator[str]:

@@ -3,6 +3,14 @@
 Every `PACE` seconds, `Served` lists the *problems* of the *side*, which is the connected quorum. A
 problem is a data point and a text, such as `UNSERVED` or "on both a and b". One that lasts longer
 than its bound without an excuse is a violation. A `Point` is a system's name and a data point's ID.
+
+The excuses are tested from the widest to the narrowest:
+
+- `_side`: there is no settled quorum, so nothing is checked.
+- `_may_be_unserved`: the nodes are right to leave a data point without an owner.
+- `_is_hindered`: a fault affects a whole system.
+- `_awaits_rollout`: a new revision may still be spreading.
+- `_can_serve`: no node must acquire the data point, or different configurations excuse it.
 """
 
 from __future__ import annotations
@@ -92,8 +100,9 @@ class Served(Invariant):
         # excuse, so an excuse restarts the timer.
         self._since: dict[tuple[Point, str], float] = {}
         self._hooks: dict[tuple[str, Point], float] = {}  # start time of each running hook
-        self._sides: dict[frozenset[str], float] = {}  # when each was last the quorum
-        self._members: list[object] = []  # the connected nodes and their digests
+        # By the IDs of a side, when it was last the quorum while TCP was not blocked.
+        self._sides: dict[frozenset[str], float] = {}
+        self._members: list[tuple[object, bytes]] = []  # each connected node and its digest
         self._members_changed = 0.0  # when `_members` last changed
         self._next = 0.0  # when to check next
 
@@ -132,26 +141,31 @@ class Served(Invariant):
             self._check_all()
 
     def _check_all(self) -> None:
-        now = self.world.now
-        is_unreliable = self.truth.lossy or now < self.truth.arrived
+        is_unreliable = self.truth.lossy or self.world.now < self.truth.arrived
         machines = [] if is_unreliable else self._side()
-        before = self._since
+        earlier_starts = self._since
         self._since = {}
-        members: list[object] = [(machine.node, machine.config.digest) for machine in machines]
-        if members != self._members:
-            self._members = members
-            self._members_changed = now
+        self._record_side(machines)
         if not machines:
             return
-        if not self.world.network.udp_only:
-            self._sides[frozenset(machine.id for machine in machines)] = now
         side = QuorumSide(machines)
         if side.newest.digest != self._prevailing.digest:
             self._points = _points(side.newest)
-            before = {}
+            earlier_starts = {}  # a different placement restarts all timers
         self._prevailing = side.newest
         for name in side.newest.systems:
-            self._check_system(side, name, before)
+            self._check_system(side, name, earlier_starts)
+
+    def _record_side(self, machines: Collection[Machine]) -> None:
+        """Record which machines form the side now, and when their nodes or digests changed."""
+        members: list[tuple[object, bytes]] = [
+            (machine.node, machine.config.digest) for machine in machines
+        ]
+        if members != self._members:
+            self._members = members
+            self._members_changed = self.world.now
+        if machines and not self.world.network.udp_only:
+            self._sides[frozenset(machine.id for machine in machines)] = self.world.now
 
     def _check_system(
         self, side: QuorumSide, name: str, before: dict[tuple[Point, str], float]
@@ -178,7 +192,8 @@ class Served(Invariant):
             if not self._may_be_unserved(side, point):
                 yield point, UNSERVED
         if self.truth.single((name, ""), *machines):  # only the system's name matters
-            yield from self._wrong_owners(side, name)
+            yield from self._misplaced(side, name)
+            yield from _doubly_served(machines, name)
 
     def _may_be_unserved(self, side: QuorumSide, point: Point) -> bool:
         """Return whether the nodes are right to leave a data point without an owner."""
@@ -190,33 +205,20 @@ class Served(Invariant):
             or self._has_former_name(point, side.outdated)
         )
 
-    def _wrong_owners(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
-        """Yield each doubly served or misplaced data point of a single-owner system."""
-        machines = side.machines
-        points = self._points[name]
-        owners: dict[str, Machine] = {}
-        penalties = {
-            machine.id: advertised_penalty(machine, name)
-            for machine in machines
-            if name in machine.config.me.systems
-            and machine.eligibility_state(name) is EligibilityState.FIT
-            and not machine.leaving
-        }
-        lowest_penalty = min(penalties.values(), default=0)
-        for machine in machines:
+    def _misplaced(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
+        """Yield each data point of a single-owner system that is on a node that must give it up."""
+        demoted = _demoted(side.machines, name)
+        for machine in side.machines:
             state = machine.eligibility_state(name)
             for datum in machine.held(name):
                 point = name, datum
                 if side.outdated:  # a holder that works may wait for an outdated next owner
-                    if state >= EligibilityState.FAILING and point in points:
+                    if state >= EligibilityState.FAILING and point in self._points[name]:
                         yield point, f"on unhealthy node {machine.id}"
                 elif state is not EligibilityState.FIT:
                     yield point, f"on ineligible node {machine.id}"
-                elif penalties.get(machine.id, 0) > lowest_penalty:
+                elif machine.id in demoted:
                     yield point, f"on demoted node {machine.id}"
-                if datum in owners and _read_each_other(owners[datum], machine):
-                    yield point, f"on both {owners[datum].id} and {machine.id}"
-                owners[datum] = machine
 
     def _is_mac_in_use(self, point: Point, outdated: Collection[Machine]) -> bool:
         """Return whether a working outdated node serves a VIP with the same virtual MAC."""
@@ -267,7 +269,10 @@ class Served(Invariant):
         }
 
     def _is_in_conflict(self, point: Point, side: Collection[Machine]) -> bool:
-        """Return whether `on_conflict` blocks an address because another host has it."""
+        """Return whether `on_conflict` blocks an address because a host already has it.
+
+        That can be any machine of the cluster, under any name, or a foreign host.
+        """
         addressing = self._prevailing.systems[point[0]].addressing
         if addressing is None or addressing.on_conflict != "wait":
             return False
@@ -356,6 +361,29 @@ class Served(Invariant):
         verifies = system.verify or system.verify_check or system.units
         detection = system.check_interval if verifies else 0.0
         return self.truth.settling + lease + detection + queueing(system, side)
+
+
+def _demoted(machines: Collection[Machine], name: str) -> set[str]:
+    """Return the IDs of a system's eligible servers whose penalty is above the lowest one."""
+    penalties = {
+        machine.id: advertised_penalty(machine, name)
+        for machine in machines
+        if name in machine.config.me.systems
+        and machine.eligibility_state(name) is EligibilityState.FIT
+        and not machine.leaving
+    }
+    lowest_penalty = min(penalties.values(), default=0)
+    return {id for id, penalty in penalties.items() if penalty > lowest_penalty}
+
+
+def _doubly_served(machines: Collection[Machine], name: str) -> Iterator[tuple[Point, str]]:
+    """Yield each data point on two machines that can decode each other's claims."""
+    owners: dict[str, Machine] = {}
+    for machine in machines:
+        for datum in machine.held(name):
+            if datum in owners and _read_each_other(owners[datum], machine):
+                yield (name, datum), f"on both {owners[datum].id} and {machine.id}"
+            owners[datum] = machine
 
 
 def _is_left_alone(machine: Machine, point: Point) -> bool:

@@ -80,6 +80,7 @@ class ServiceOrder(Invariant):
             if unit.hung or by_hand or crashed:
                 self._damaged.add((machine.id, point))
             return
+        # After a change, a hook of one data point can reach a unit that ran for a different one.
         ran_for_former_point = (call.system, call.datum) != point
         if ran_for_former_point and not _remembers(machine):
             return
@@ -97,7 +98,8 @@ class ServiceOrder(Invariant):
     def _check_stop(
         self, machine: Machine, unit: SimulatedUnit, point: Point, call: HookCall
     ) -> None:
-        position = unit.stack.index(unit.name)
+        """Check that nothing runs above a unit that flip stops, unless `alive` is repairing it."""
+        position = unit.stack.index(unit.name)  # the stack lists the units in their start order
         services = machine.services
         above = [name for name in unit.stack[position + 1 :] if services[name].point == point]
         if above:
@@ -196,10 +198,14 @@ class ExclusiveParts(Invariant):
 class PatientStart(Invariant):
     """A slow start is no failure: flip does not give up on a unit that is still starting.
 
-    Exempt is a hook that ends with its daemon or guard, or within a lease of any fault or change,
-    or while packets are lost or a machine is slow, all of which may cost the lease. So is a
-    node that is leaving or must release the whole system, or whose data point is reassigned, must
-    be released because of a change, or is being acquired by a peer with a newer revision.
+    It may give up in these cases:
+
+    - The hook ends with its daemon or guard.
+    - The lease may have been lost: within a lease of any fault or change, or while packets are lost
+      or a machine is slow.
+    - The node is leaving, or must release the whole system.
+    - The data point is reassigned, must be released because of a change, or is being acquired by a
+      peer with a newer revision.
     """
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
@@ -211,18 +217,7 @@ class PatientStart(Invariant):
 
     def _verify(self, machine: Machine, call: HookCall, unit: SimulatedUnit) -> bool:
         system = self.truth.configs.system(machine, call.system)
-        if system is None or not machine.running or machine.leaving or self.truth.lossy:
-            return False
-        beliefs = machine.beliefs
-        point = (call.system, call.datum)
-        if beliefs.must_not_serve(call.system) or beliefs.is_outdated(point):
-            return False
-        if beliefs.next_owner(point) != machine.id:
-            return False
-        if self._is_taken_under_newer_revision(machine, point):
-            return False
-        # `WORK` is the time that a call takes on a machine that is not slow.
-        if any(host.slowness > WORK for host in self.world.machines.values()):
+        if system is None or self._may_give_up(machine, (call.system, call.datum)):
             return False
         # A system that has just ceased to be exclusive is released under its former lease.
         former = self.truth.configs.previous(machine).systems.get(call.system, system)
@@ -230,6 +225,20 @@ class PatientStart(Invariant):
         if self.truth.calm > lease:
             raise self.violated(f"{machine.id} gives up on {unit.name}, which is still starting")
         return False
+
+    def _may_give_up(self, machine: Machine, point: Point) -> bool:
+        """Return whether the present state of the node or the cluster justifies ending a start."""
+        if not machine.running or machine.leaving or self.truth.lossy:
+            return True
+        beliefs = machine.beliefs
+        return (
+            beliefs.must_not_serve(point[0])
+            or beliefs.is_outdated(point)
+            or beliefs.next_owner(point) != machine.id
+            or self._is_taken_under_newer_revision(machine, point)
+            # `WORK` is the time that a call takes on a machine that is not slow.
+            or any(host.slowness > WORK for host in self.world.machines.values())
+        )
 
     def _is_taken_under_newer_revision(self, machine: Machine, point: Point) -> bool:
         """Return whether a peer's claim may have told a node that it is outdated (R7)."""

@@ -2,6 +2,9 @@
 
 The invariants read it to decide whether a rule applies, and how long a node may take (a *bound*).
 A `Point` is a system's name and a data point's ID. Times are those of `World.now`.
+
+`GroundTruth` is the entry point. The other classes are its parts, each with one kind of history:
+`GracePeriods` (`restarts`), `PromisedLeases` (`leases`) and `UnleasedHolds` (`unleased`).
 """
 
 from __future__ import annotations
@@ -69,7 +72,7 @@ class GroundTruth(WorldObserver):
         # A cache that `neighbours` rebuilds when `epoch` has changed.
         self._masks_epoch = _NO_EPOCH
         self._bits: dict[str, int] = {}  # each machine's bit in a mask
-        self._running = 0  # the mask of the running machines
+        self._running_mask = 0  # the mask of the running machines
         self._neighbours: dict[str, int] = {}  # the results so far
 
         # A cache that `_evaluate` rebuilds when `epoch` has changed, at the latest after the step.
@@ -235,20 +238,24 @@ class GroundTruth(WorldObserver):
     def neighbours(self, id: str) -> int:
         """Return the mask of a machine and the running machines that it reaches directly."""
         if self._masks_epoch != self.epoch:
-            self._masks_epoch = self.epoch
-            self._neighbours.clear()
-            self._bits = {id: 1 << number for number, id in enumerate(self.world.machines)}
-            self._running = sum(self._bits[id] for id in self._ids_running())
+            self._reset_masks()
         mask = self._neighbours.get(id)
         if mask is None:
             if self.world.network.whole and not self.configs.apart:
-                mask = self._running
+                mask = self._running_mask
             else:
                 mask = sum(
                     self._bits[other] for other in self._ids_running() if self.mutual(id, other)
                 )
             mask = self._neighbours[id] = mask | self._bits[id]
         return mask
+
+    def _reset_masks(self) -> None:
+        """Give each machine its bit for this epoch, and forget the masks of the last one."""
+        self._masks_epoch = self.epoch
+        self._neighbours.clear()
+        self._bits = {id: 1 << number for number, id in enumerate(self.world.machines)}
+        self._running_mask = sum(self._bits[id] for id in self._ids_running())
 
     def _ids_running(self) -> Iterator[str]:
         # Use the world's key: a duplicate that runs under another node's ID is a separate machine.
@@ -335,14 +342,20 @@ class GroundTruth(WorldObserver):
         """
         for id in self._ids_running():
             side = self.neighbours(id)
-            if side.bit_count() >= self.world.needed(id):
-                ids = self.ids(side)
-                # A node that has left runs until its state hooks finish, but is in no quorum.
-                members = [member for member in ids if not self.world.machines[member].has_left]
-                closed = all(self.neighbours(other) == side for other in ids)
-                voters = [voter for voter in members if self.world.needed(voter) <= len(members)]
-                return members if closed and len(voters) >= self.world.needed(id) else []
+            needed = self.world.needed(id)
+            if side.bit_count() >= needed:
+                return self._closed_quorum(side, needed)
         return []
+
+    def _closed_quorum(self, side: int, needed: int) -> list[str]:
+        """Return the members of a mask, if they reach only each other and `needed` can vote."""
+        ids = self.ids(side)
+        if any(self.neighbours(id) != side for id in ids):
+            return []
+        # A node that has left runs until its state hooks finish, but is in no quorum.
+        members = [id for id in ids if not self.world.machines[id].has_left]
+        voters = [id for id in members if self.world.needed(id) <= len(members)]
+        return members if len(voters) >= needed else []
 
 
 class GracePeriods:
@@ -430,7 +443,7 @@ class PromisedLeases(WorldObserver):
             if former > self._configured(machine, point):
                 self._former[machine, point] = max(former, self.lease(machine, point))
                 self._disturbed[machine] = self._world.now
-                self._await(machine, point)
+                self._schedule_end(machine, point)
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Forget the former lease of an address that is gone."""
@@ -449,12 +462,14 @@ class PromisedLeases(WorldObserver):
         refusing = (machine for machine in self._world.machines.values() if machine.failing)
         self._disturbed |= dict.fromkeys(refusing, self._world.now)
 
-    def _await(self, machine: Machine, point: Point) -> None:
-        """Schedule `_end` for one configured lease from now."""
+    def _schedule_end(self, machine: Machine, point: Point) -> None:
+        """Schedule `_end_former_lease` for one configured lease from now."""
         if (lease := self._configured(machine, point)) < math.inf:
-            self._world.schedule(lease, partial(self._end, machine, point, self._world.now))
+            self._world.schedule(
+                lease, partial(self._end_former_lease, machine, point, self._world.now)
+            )
 
-    def _end(self, machine: Machine, point: Point, since: float) -> bool:
+    def _end_former_lease(self, machine: Machine, point: Point, since: float) -> bool:
         """Forget a former lease if the node has renewed undisturbed, or else wait again.
 
         :returns: False, which tells the agenda that the world has not changed.
@@ -462,7 +477,7 @@ class PromisedLeases(WorldObserver):
         if self._disturbed[machine] <= since and holds(machine, point) and not machine.failing:
             self._former.pop((machine, point), None)
         elif (machine, point) in self._former:
-            self._await(machine, point)
+            self._schedule_end(machine, point)
         return False
 
 
