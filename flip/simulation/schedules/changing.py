@@ -35,6 +35,7 @@ DRAINS = 0.5  # share of the schedules with a second system in which a whole nod
 TRIES = 20  # attempts to find a change that the cluster accepts
 AFTER = 1.5  # minimum seconds from the last change to the end of the faults
 QUICK_STOP = 0.075  # seconds; three such stops fit the shortest `hook_timeout`
+_SLOW_STOP = 1.5  # seconds
 SPARE = "eth1"  # the second interface of every machine
 OTHER = "t"  # the system that is added and removed
 
@@ -58,23 +59,41 @@ def changing(
     faults = schedule.faults
     if rng.random() < CALM:
         faults = faults[: rng.randint(0, 2)]
+    # `MOST` times are always drawn. Only the first few get a change, but the last sets the end.
     moments = sorted(round(rng.uniform(0.5, schedule.duration), 2) for _ in range(MOST))
     used_moments = moments[: rng.randint(1, MOST)]
     files, activations = _draw_changes(
         rng, schedule, used_moments, consensus=consensus, services=services
     )
-    faults = (*faults, *activations)
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
-    holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
-    if services and "units" in main_system(dict(schedule.config)):  # so that releases overlap
-        stop_seconds = QUICK_STOP if rng.random() < 0.5 and not ordinary else 1.5
-        faults = (*faults, f"slow-stop {','.join(holders)}:{stop_seconds}s@0.4-{duration}")
-    # A file's name ends with its kind of change; see `CHANGES`.
-    has_second_system = any(name.endswith("-system") for name in files)
-    if has_second_system and rng.random() < DRAINS:
-        faults = (*faults, f"drain {rng.choice(holders)}@0.4-{duration}")
+    background = _background_faults(rng, schedule, files, duration, services=services)
+    faults = (*faults, *activations, *background)
     fitting = tuple(_tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
+
+
+def _background_faults(
+    rng: random.Random,
+    schedule: Schedule,
+    file_names: Iterable[str],
+    duration: float,
+    *,
+    services: bool,
+) -> list[str]:
+    """Return the faults that last through all changes: slow stops, and the drain of a node."""
+    system = main_system(dict(schedule.config))
+    holders = [id for id, server in schedule.config["servers"].items() if "systems" in server]
+    throughout = f"0.4-{duration}"  # the first change is at 0.5 s or later
+    faults = []
+    if services and "units" in system:  # so that releases overlap
+        is_quick = rng.random() < 0.5 and system.get("exclusive")
+        stop_seconds = QUICK_STOP if is_quick else _SLOW_STOP
+        faults.append(f"slow-stop {','.join(holders)}:{stop_seconds}s@{throughout}")
+    # A file's name ends with its kind of change; see `CHANGES`.
+    has_second_system = any(name.endswith("-system") for name in file_names)
+    if has_second_system and rng.random() < DRAINS:
+        faults.append(f"drain {rng.choice(holders)}@{throughout}")
+    return faults
 
 
 def _draw_changes(

@@ -31,6 +31,7 @@ Settings = dict[str, Any]
 
 UPLINK = "eth9"  # carries neither VIPs nor gossip
 PROBED = ("main", "minor", "major")  # the names of the checks that run periodically
+_FIRST_PORT = 80  # each of those checks has its own port
 
 
 def cluster(
@@ -49,22 +50,19 @@ def cluster(
     :param addresses: whether the system uses the address provider; by default, at random.
     :param sizes: the sizes to choose from, in the form of `SIZES`.
     """
-    count, arbiters, point_count = rng.choice(sizes) if servers is None else (servers, 0, servers)
+    if servers is None:
+        count, arbiters, point_count = rng.choice(sizes)
+    else:
+        count = point_count = servers
+        arbiters = 0
     pair = servers is None and not exclusive and rng.random() < PAIRS
     if pair:
         count = 2
         arbiters = 0
-    described: Settings = {}
-    for number in range(count):
-        server: Settings = {"ip": f"10.0.0.{number + 1}", "port": 2200}
-        if number < count - arbiters:
-            server["systems"] = ["s"]
-        described[f"n{number}"] = server
-    described["n1"]["priority"] = 1
     system: Settings = {"type": "shard", "retry_after": 5000, **STATE_HOOKS}
     config: Settings = {
         "key": "secret",
-        "servers": described,
+        "servers": _servers(count, arbiters),
         "cluster": {"system": {"s": system}},
     }
     if addresses is None:
@@ -90,6 +88,18 @@ def cluster(
     return config
 
 
+def _servers(count: int, arbiters: int) -> Settings:
+    """Return the `servers` section, in which the last `arbiters` have no system."""
+    servers: Settings = {}
+    for number in range(count):
+        server: Settings = {"ip": f"10.0.0.{number + 1}", "port": 2200}
+        if number < count - arbiters:
+            server["systems"] = ["s"]
+        servers[f"n{number}"] = server
+    servers["n1"]["priority"] = 1
+    return servers
+
+
 def share_lease(rng: random.Random, system: Settings) -> None:
     """Enable `shared_lease` at random if the system's addresses have a lease."""
     if (system.get("exclusive") or "kernel_lease" in system["config"]) and rng.random() < SHARED:
@@ -100,7 +110,8 @@ def add_checks(rng: random.Random, system: dict[str, Any]) -> None:
     """Replace a system's check by a mandatory one, two with penalties, and a link check."""
     timing = {"interval": rng.choice([200, 500]), "timeout": 200, "fall": rng.choice([1, 2])}
     main, minor, major = (
-        {"name": name, "tcp": f"127.0.0.1:{port}", **timing} for port, name in enumerate(PROBED, 80)
+        {"name": name, "tcp": f"127.0.0.1:{port}", **timing}
+        for port, name in enumerate(PROBED, start=_FIRST_PORT)
     )
     link = {"name": "uplink", "link": UPLINK, **rng.choice([{}, {"penalty": 10}])}
     system["check"] = [main, minor | {"penalty": 10}, major | {"penalty": 20}, link]
@@ -185,9 +196,8 @@ def _vary_shape(rng: random.Random, servers: Settings, system: Settings) -> None
         servers[rng.choice(holders)]["weight"] = rng.choice([2, 3])
     if rng.random() < 0.3:
         system["type"] = "failover"
-        data[:] = [
-            point["id"] if isinstance(point, dict) else point for point in data
-        ]  # no `prefer`
+        # Remove the preference that was added above, if any.
+        data[:] = [point["id"] if isinstance(point, dict) else point for point in data]
 
 
 def _group_member(text: str, number: int) -> str:

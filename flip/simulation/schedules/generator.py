@@ -57,17 +57,20 @@ BLACKOUTS = 0.06  # share of non-siege schedules: a power failure, with one node
 CLAIM_RACES = 0.15  # share of non-exclusive schedules: a claim race
 SLOW_GUARDS = 0.3  # share of schedules with guards: some guards are starved of CPU
 CROWDS = 0.05  # share of address schedules: hundreds of addresses
-CHANGING = 1_000_000  # first seed with configuration changes; lower seeds are unaffected by them
-CONSENSUS = 2_000_000  # first seed whose changes go through consensus
-RESTARTS = 3_000_000  # first seed with graceful restarts
-PENALTIES = 4_000_000  # first seed with several checks and penalties
-DEMOTIONS = 0.5  # share of those: one node stays demoted after the other faults have ended
-DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
-SERVICES = 5_000_000  # first seed with units, roles, pauses and watchdogs
-SILENCE = 6_000_000  # first seed with primaries that are silent or slow to boot
-HUNG_DISKS = 7_000_000  # first seed with disks that hang
-OUTDATED = 8_000_000  # first seed with nodes that stay on an older configuration
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
+DEMOTIONS = 0.5  # share of schedules with penalties: one node stays demoted after the other faults
+DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
+
+# The first seed of each kind of schedule; the basic kind begins at 0.
+_SEEDS_PER_KIND = 1_000_000
+CHANGING = 1_000_000  # configuration changes
+CONSENSUS = 2_000_000  # changes that go through consensus
+RESTARTS = 3_000_000  # graceful restarts
+PENALTIES = 4_000_000  # several checks and penalties
+SERVICES = 5_000_000  # units, roles, pauses and watchdogs
+SILENCE = 6_000_000  # primaries that are silent or slow to boot
+HUNG_DISKS = 7_000_000  # disks that hang
+OUTDATED = 8_000_000  # nodes that stay on an older configuration
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -90,6 +93,11 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
         return _with_silence(seed, servers)
     if seed >= SERVICES:
         return _with_service(seed, servers)
+    return _extended_basic_schedule(seed, servers)
+
+
+def _extended_basic_schedule(seed: int, servers: int | None) -> Schedule:
+    """Return the basic schedule with the additions that a seed below `SERVICES` calls for."""
     schedule = _with_guard_faults(seed, servers)
     settings = schedule.config["cluster"]["system"]["s"]
     if "provider" in settings:
@@ -157,7 +165,7 @@ def _with_hung_disks(seed: int, servers: int | None) -> Schedule:
     rng = random.Random(seed)
     # Reuse the schedule at the same position in an earlier million; 0 is the basic kind.
     first_seed = rng.choice((0, 0, CONSENSUS, RESTARTS, SERVICES, SILENCE))
-    schedule = generate(first_seed + seed % CHANGING, servers)
+    schedule = generate(first_seed + seed % _SEEDS_PER_KIND, servers)
     ids = list(schedule.config["servers"])
     faults = list(schedule.faults)
     duration = schedule.duration
@@ -296,7 +304,8 @@ class _Draw:
         """Return faults that stress the end of a lease.
 
         These are a rival that always claims everything, a partition between it and another node, a
-        voter restart, and `down` hooks and clock drift at their allowed limits.
+        voter restart, and `down` hooks and clock drift at their allowed limits. They are added to
+        other faults, whereas the function `siege` builds a whole schedule.
         """
         rng = self._rng
         whole = f"0.5-{self._duration}"
@@ -367,11 +376,11 @@ class _Draw:
 
     def cut(self) -> str:
         ids = self._rng.sample(self._ids, len(self._ids))
-        # With one side, some nodes are cut off from all the others.
         sides = self._rng.choice((1, 2, 2, len(ids)))
-        groups = [ids[number::sides] for number in range(sides)]
-        if sides == 1:
+        if sides == 1:  # these nodes are cut off from all the others
             groups = [ids[: self._rng.randint(1, len(ids) - 1)]]
+        else:
+            groups = [ids[number::sides] for number in range(sides)]
         return f"cut {'/'.join(map(','.join, groups))}@{self._span()}"
 
     def cut_link(self) -> str:
