@@ -2,6 +2,11 @@
 
 The state itself is in the machine's `Stack`. A process keeps a copy, which notifications update
 with a delay, as netlink does. Methods without a docstring are described in the `Kernel` interface.
+
+A process can ask its neighbours about an IP address in two ways:
+
+- `probe` asks whether a different host has it. `answers` simulates that, without loss.
+- `resolve` asks for it as a client would. `replies` simulates that, with loss.
 """
 
 from __future__ import annotations
@@ -46,6 +51,9 @@ class StackClient:
     As in a real process, the first `AT_ONCE` changes are applied synchronously, and the rest in
     batches interleaved with other events. Observers are notified through
     `flip.kernel.addressing.watch`, as in production. Subclasses add the neighbours.
+
+    Every result and notification reaches the process through `_enqueue`, which drops it after
+    `stop`. A subclass supplies the transport (`_deliver`), and may lose notifications (`_notify`).
     """
 
     def __init__(self, stack: Stack, clock: IReactorTime) -> None:
@@ -279,10 +287,10 @@ class SimulatedKernel(StackClient):
         return succeed(None)
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
-        return self._wait(address, answers(self._machine, address.ip))
+        return self._first_reply(address, answers(self._machine, address.ip))
 
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
-        return self._wait(address, replies(self._machine, address))
+        return self._first_reply(address, replies(self._machine, address))
 
     def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
         link = self._stack.links.get(address.interface)
@@ -297,7 +305,7 @@ class SimulatedKernel(StackClient):
                 world.network.send_frame(self._machine.address, machine.address, arrive)
         return succeed(None)
 
-    def _wait(
+    def _first_reply(
         self, address: Address, responses: Iterator[tuple[float, str]]
     ) -> Deferred[str | None]:
         """Return the MAC address of the first (delay, MAC) response, or None after a timeout."""

@@ -5,6 +5,9 @@ simulated kernel record their effects in it, and it reports each change to the w
 Its processes are the daemon, which runs the node, and the guards (lease watchdogs). A `Point` is a
 pair of a system's name and a data point's ID. Its members are the resources that it groups; a plain
 data point is its own only member.
+
+A *service* is a data point's systemd units, or its hooks if it also has VIPs. Such hooks are
+simulated as one unit with the data point's name. Hooks alone activate a *plain* resource.
 """
 
 from __future__ import annotations
@@ -375,7 +378,7 @@ class Machine:
         self.world.note(f"{self.id} resumes")
         reactor = self.processes[name]
         reactor.frozen = False  # observers must see it running before it handles its backlog
-        if not self.guards:
+        if not self.guards:  # a daemon without a guard releases by itself
             self.guards_thawed = self.world.now
         self._process_changed()
         reactor.thaw(sockets_first=self.rng.random() < 0.5)
@@ -494,18 +497,25 @@ class Machine:
 
     def is_service(self, call: HookCall) -> bool:
         """Return whether a call is for a service, rather than for VIPs or plain resources."""
-        if call.hook.provided:
+        if call.hook.provided:  # the address provider's own call
             return False
         if call.hook.units:
             return True
         point = call.system, call.datum
-        if call.event != "down":
-            return bool(self._units(point))
-        # `down` may belong to an earlier configuration, so check what is active here.
+        if call.event == "down":
+            return self._stops_service(point)
+        return bool(self._units(point))
+
+    def _stops_service(self, point: Point) -> bool:
+        """Return whether a user's `down` hook stops a service.
+
+        The hook may belong to an earlier configuration, so what is active here decides first.
+        """
         is_plain_resource = point in self.addressed and self.placement.gone(point)
         if is_plain_resource:  # a hook has activated it, and it has no address
             return False
-        return call.datum in self.services.units or bool(self._units(point))
+        _, datum = point
+        return datum in self.services.units or bool(self._units(point))
 
     def whole(self, point: Point) -> bool:
         """Return whether all members of a data point are active and reachable on this machine."""

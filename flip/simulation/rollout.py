@@ -25,6 +25,7 @@ class Rollout:
     started last. A change to the quorum, servers or lease voters waits until the previous rollout
     is complete; any other change supersedes it.
 
+    :param base: the new configuration, called the file; each machine runs its own view of it.
     :param former: the previous rollout.
     :param install: creates the machine for a new server.
     :param give: gives a machine the file; raises `ConfigError` if its node rejects the file.
@@ -105,18 +106,23 @@ class Rollout:
 
     def _offer(self, machine: Machine) -> None:
         """Try to give a machine the file, and retry until it has it or the rollout ends."""
-        if not self._is_over and all(map(self._has_file, self._members())):
+        if not self._is_over and self._all_have_file():
             self._complete()  # this rollout reverts a change that no node had received
         if self._is_over or self._has_file(machine):
             return
         if machine.reactor is not None:
             machine.reactor.deliver(partial(self._try_reload, machine))
-        elif self._accepted_by_any or all(member.node is None for member in self._members()):
-            # A stopped node cannot check the file, so it waits for a running one to accept it,
-            # if there is any. The file takes effect at its next start.
-            self._give_file(machine)
+        elif self._may_give_unchecked():
+            self._give_file(machine)  # it takes effect at the next start
         if not self._has_file(machine):
             self._world.schedule(RETRY_INTERVAL, partial(self._offer, machine))
+
+    def _may_give_unchecked(self) -> bool:
+        """Return whether a stopped node, which cannot check the file, may have it.
+
+        It waits for a running node to accept the file, if there is any.
+        """
+        return self._accepted_by_any or all(member.node is None for member in self._members())
 
     def _try_reload(self, machine: Machine) -> None:
         if self._is_over or self._has_file(machine):
@@ -134,8 +140,11 @@ class Rollout:
     def _give_file(self, machine: Machine) -> None:
         self._give(machine.id, self.base)
         self._accepted_by_any = True
-        if all(map(self._has_file, self._members())):
+        if self._all_have_file():
             self._complete()
+
+    def _all_have_file(self) -> bool:
+        return all(map(self._has_file, self._members()))
 
     def _has_file(self, machine: Machine) -> bool:
         return machine.config == seen_by(self.base, machine.id)

@@ -7,6 +7,17 @@ recording.
 Its public methods, apart from `finish` and `owners`, are the callbacks of `WorldObserver`. What is
 costly to derive (`sound`, `able` and `sharing`) is only marked as stale by them, and is computed
 once at the end of the step, in `stepped`.
+
+Three series describe a data point on a machine. With hooks, they are true in these periods:
+
+===========================  ======  =========  ====
+period                       served  answering  live
+===========================  ======  =========  ====
+`alive` is running           yes     no         no
+`alive` has succeeded        yes     yes        yes
+the daemon has been killed   yes     yes        no
+`down` is running            yes     no         no
+===========================  ======  =========  ====
 """
 
 from __future__ import annotations
@@ -252,6 +263,10 @@ class Recording(WorldObserver):
         """The newest configuration."""
         return self.configs.now
 
+    def _mark_stale(self) -> None:
+        """Have the end of this step compute `sound`, `able` and `sharing` again."""
+        self._evaluated_changes = _STALE
+
     def _apply_config(self, config: Config) -> None:
         self.configs.set(self._world.now, config)
         for name, system in config.systems.items():
@@ -261,7 +276,7 @@ class Recording(WorldObserver):
 
     def reconfigured(self, machine: Machine) -> None:
         self._apply_config(self._world.base)
-        self._evaluated_changes = _STALE
+        self._mark_stale()
         if machine.id in self.process_states:
             self.answers.append(Answer(self._world.now, machine.id, refusal=None))
         else:  # a new machine
@@ -294,29 +309,36 @@ class Recording(WorldObserver):
 
     def fault(self, text: str, began: bool) -> None:
         self.faults.append(FaultMark(self._world.now, text, began))
-        self._evaluated_changes = _STALE
+        self._mark_stale()
 
     def process_changed(self, machine: Machine) -> None:
         now = self._world.now
-        self._evaluated_changes = _STALE
+        self._mark_stale()
         node = machine.node
         process_states = self.process_states[machine.id]
-        if node is not None:
-            just_started = process_states.now is ProcessState.STOPPED
-            if just_started:
-                node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
-            restarts_gracefully = machine.leaving and node.restart.deadline
-            if restarts_gracefully:
-                self._restarting.add(machine.id)
-        elif machine.id in self._restarting:  # this is the exit of that restart
-            self._restarting.remove(machine.id)
-            self.restarts.add((now, machine.id))
+        if node is not None and process_states.now is ProcessState.STOPPED:  # it has just started
+            node.parts.membership.on_quorum_change(partial(self._record_quorum, machine))
+        self._follow_restart(machine)
         process_states.set(now, _process_state(machine))
-        if node is None and (now, machine.id) not in self.restarts:
-            for id, point in list(self._confirmed_live):
-                if id == machine.id:  # the next process must confirm the resource again
-                    self._set_confirmed_live(machine, point, confirmed_live=False)
+        exits_for_restart = (now, machine.id) in self.restarts
+        if node is None and not exits_for_restart:
+            self._forget_confirmations(machine)
         self._record_quorum(machine)
+
+    def _follow_restart(self, machine: Machine) -> None:
+        """Note that a graceful restart begins, and add its exit to `restarts`."""
+        if machine.node is not None:
+            if machine.leaving and machine.node.restart.deadline:
+                self._restarting.add(machine.id)
+        elif machine.id in self._restarting:
+            self._restarting.remove(machine.id)
+            self.restarts.add((self._world.now, machine.id))
+
+    def _forget_confirmations(self, machine: Machine) -> None:
+        """End `live` for all data points of a machine, until its next process confirms them."""
+        for id, point in list(self._confirmed_live):
+            if id == machine.id:
+                self._set_confirmed_live(machine, point, confirmed_live=False)
 
     def roster_changed(self, machine: Machine, change: Change) -> None:
         if machine.node is None:
@@ -326,7 +348,7 @@ class Recording(WorldObserver):
             if penalty != self._last_penalties[machine.id, system]:
                 self._last_penalties[machine.id, system] = penalty
                 self.penalties.append(PenaltyChange(self._world.now, machine.id, system, penalty))
-                self._evaluated_changes = _STALE
+                self._mark_stale()
             role = role_report(machine.beliefs.record, system).role
             if role not in (ServiceRole.UNKNOWN, self._last_roles.get((machine.id, system))):
                 self._last_roles[machine.id, system] = role
@@ -341,7 +363,7 @@ class Recording(WorldObserver):
         confirmed = len(machine.beliefs.confirmed_down)
         if confirmed != self._confirmed_down[machine.id]:
             self._confirmed_down[machine.id] = confirmed
-            self._evaluated_changes = _STALE
+            self._mark_stale()
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         point = call.system, call.datum
@@ -398,7 +420,7 @@ class Recording(WorldObserver):
         self.eligibility_changes.append(
             EligibilityChange(self._world.now, machine.id, system, state)
         )
-        self._evaluated_changes = _STALE
+        self._mark_stale()
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         self.lapses.append(Lapse(self._world.now, machine.id, point))
