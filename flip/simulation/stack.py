@@ -3,6 +3,9 @@
 Each `Machine` has one `Stack`. A simulated process changes it through `kernel.SimulatedKernel`, and
 faults change it directly. An address with a lifetime expires as it does in Linux (`lifetimes`). A
 macvlan is an extra interface on top of a parent, which gives its addresses a virtual MAC address.
+
+An *anchor* is an address in 127.0.0.0/8 that carries one lifetime for several IPv4 /32 addresses of
+an interface, which all expire with it. Here it has a lifetime, but no entry of its own.
 """
 
 from __future__ import annotations
@@ -47,7 +50,8 @@ class _Entry(NamedTuple):
     :ivar end: the end of its lifetime, on the machine's clock.
     :ivar marked: whether it carries the mark of an address that flip has added.
     :ivar anchor: the anchor address whose lifetime it shares, if any.
-    :ivar serving: see `Assigned.serving`; only `Stack.assign` can make it false.
+    :ivar serving: false during or after a failed duplicate address detection; only
+        `Stack.assign` can make it so.
     """
 
     end: float
@@ -65,10 +69,13 @@ class Stack:
         and selects its kernel's tick rate.
     :ivar refuses: returns whether a change should fail.
     :ivar muted: the addresses for which the kernel does not answer probes.
-    :ivar prolonged: more such addresses, which outlast a run, by descriptor.
+    :ivar prolonged: addresses that stay muted for a while across a graceful restart. Each key
+        stands for the file descriptor with which a real process keeps them muted.
     :ivar filtered: the IPs for which a firewall drops ARP and neighbour discovery.
-    :ivar requested: see `flip.kernel.interface.Kernel.hear_requests`.
-    :ivar token_heard: see `flip.kernel.interface.Kernel.hear_tokens`.
+    :ivar requested: called with the interface, the sender's MAC and the packed target IP of each
+        ARP request or neighbour solicitation that the host hears.
+    :ivar token_heard: called with the interface, the IP and the token of each challenge or proof of
+        ownership (R12) that the host hears.
     :ivar lapsing: called with an expired address just before it is removed.
     """
 

@@ -54,6 +54,9 @@ class Violation(AssertionError):
 class World(Environment[Machine]):
     """A simulated cluster, with methods to advance time, reconfigure nodes and inject faults.
 
+    `Environment` provides what machines can access too: `machines` by ID, the `network`, the
+    `agenda` of pending events with the time `now`, the `observers`, and `note` for the `history`.
+
     :param description: the configuration file's JSON.
     :param files: further configuration files, by name, that may be applied later.
     :ivar base: the newest configuration that any machine uses, as seen by an arbitrary one of
@@ -281,7 +284,8 @@ class World(Environment[Machine]):
     def needed(self, id: str) -> int:
         """Return how many machines, itself included, a machine must reach to have quorum.
 
-        A reachable witness lets exactly half of the servers act.
+        Without a witness, that is the configured quorum. With one, it is at least a majority,
+        except that a reachable witness lets exactly half of the servers act.
         """
         base = self.machines[id].config
         if base.witness is None:
@@ -290,10 +294,11 @@ class World(Environment[Machine]):
         reached = any(self.network.mutual(here, witness) for witness in base.witness.addresses)
         # Counted without the production arithmetic, which the invariants check against this.
         half, odd = divmod(len(base.servers), 2)
-        witness_breaks_tie = reached and not odd and half + 1 >= base.quorum
+        majority = half + 1
+        witness_breaks_tie = reached and not odd and majority >= base.quorum
         if witness_breaks_tie:
             return half
-        return max(base.quorum, half + 1)
+        return max(base.quorum, majority)
 
     def fault(self, text: str, began: bool = True) -> None:
         """Notify observers of the start of a fault, or of its end if `began` is False."""

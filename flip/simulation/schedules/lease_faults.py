@@ -6,8 +6,7 @@ Around that moment voters restart, with or without their disks, and clock drift 
 `down` are at their allowed limits. Only the rules of docs/internals/leases.md, not luck, then
 prevent two owners.
 
-In the functions, `last` is the time of the owner's last renewal. The time span `whole` covers the
-whole siege, and `rest` the part after `last`. `kept(lease)` is the time for which a voter keeps a
+The fault `mistrust` makes a node such a rival. `kept(lease)` is the time for which a voter keeps a
 grant. `config` is the JSON of a file whose system is named "s"; its durations are in milliseconds.
 A seed must keep its schedule, so the order of the random draws must not change.
 """
@@ -16,7 +15,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from flip.exclusive.lease import kept
 
@@ -38,9 +37,35 @@ _AFTER_EXPIRY = 1.5  # seconds that a siege lasts after the last grant has expir
 LONG_LEASE = 6.0  # seconds; 5 % of a shorter lease is below the guard's resolution
 
 
+class _Siege(NamedTuple):
+    """The nodes and times, in seconds, of a siege in which the owner stops renewing.
+
+    :ivar others: all servers except the owner.
+    :ivar last_renewal: when the owner renews its lease for the last time.
+    """
+
+    owner: str
+    others: list[str]
+    lease: float
+    begin: float
+    last_renewal: float
+    end: float
+
+    @property
+    def whole(self) -> str:
+        """The time span of the siege, as a fault states it."""
+        return f"{self.begin:.2f}-{self.end}"
+
+    @property
+    def unrenewed(self) -> str:
+        """The time span from the last renewal to the end, as a fault states it."""
+        return f"{self.last_renewal:.2f}-{self.end}"
+
+
 def siege(rng: random.Random, config: dict[str, Any]) -> tuple[float, list[str]]:
     """Return the duration in seconds and the unordered faults of a siege; may modify `config`."""
     settings = config["cluster"]["system"]["s"]
+    # In an ageing siege, grants arrive late, and so have aged by the time the owner has them.
     ageing = "hook_timeout" in settings and rng.random() < AGEING
     if ageing:
         config["ping_timeout"] = LONG_TIMEOUT
@@ -121,15 +146,15 @@ def _ageing(
     rng: random.Random, owner: str, rival: str, begin: float, lease: float
 ) -> tuple[float, list[str]]:
     """Delay the responses to an owner with a long timeout, to test how it dates its grants."""
-    last = begin + rng.uniform(1.0, 2.0) * lease
-    end = round(last + kept(lease) + _AFTER_EXPIRY, 2)
-    late = f"{begin + 1:.2f}-{last + LAST_ANSWERS:.2f}"
-    rest = f"{last:.2f}-{end}"
+    last_renewal = begin + rng.uniform(1.0, 2.0) * lease
+    end = round(last_renewal + kept(lease) + _AFTER_EXPIRY, 2)
+    late = f"{begin + 1:.2f}-{last_renewal + LAST_ANSWERS:.2f}"
+    unrenewed = f"{last_renewal:.2f}-{end}"
     return end, [
         f"mistrust {rival}@{begin:.2f}-{end}",
         f"latency {rng.choice(LATE)}ms@{late}",
-        f"cut-one-way {owner}@{rest}",
-        f"slow-hook {owner}/down@{rest}",
+        f"cut-one-way {owner}@{unrenewed}",
+        f"slow-hook {owner}/down@{unrenewed}",
     ]
 
 
@@ -145,62 +170,52 @@ def _stopped_renewals(
     lease: float = settings["lease"] / 1000
     others = [id for id in ids if id != owner]
     # The rival's own grant to the owner is either still binding or has just expired.
-    last = begin + rng.choice((0.3, 1.2 * kept(lease))) * rng.uniform(0.8, 1.2)
-    end = round(last + kept(lease) + _AFTER_EXPIRY, 2)
-    whole = f"{begin:.2f}-{end}"
-    faults = [f"mistrust {rival}@{whole}", f"cut {owner}/{rival}@{whole}"]
-    provided = "provider" in settings  # 5 % drift matters there only for the kernel's delay
+    last_renewal = begin + rng.choice((0.3, 1.2 * kept(lease))) * rng.uniform(0.8, 1.2)
+    end = round(last_renewal + kept(lease) + _AFTER_EXPIRY, 2)
+    plan = _Siege(owner, others, lease, begin, last_renewal, end)
+    faults = [f"mistrust {rival}@{plan.whole}", f"cut {owner}/{rival}@{plan.whole}"]
+    has_provider = "provider" in settings  # then the kernel ends the lease, not a `down` hook
     # Such a siege lets the lease run to its very end, with the clocks as far apart as allowed.
-    runs_to_limit = lease >= LONG_LEASE or (provided and rng.random() < 0.7)
+    runs_to_limit = lease >= LONG_LEASE or (has_provider and rng.random() < 0.7)
     way = rng.choice(WAYS_LONG if runs_to_limit else WAYS)
-    faults += _renewal_faults(rng, way, owner, others, lease, last=last, end=end, whole=whole)
+    faults += _renewal_faults(rng, way, plan)
     if way == "heard" or (not runs_to_limit and rng.random() < 0.4):
         voters = [id for id in others if id != rival]
-        faults.append(_voter_restart(rng, voters, last, lease))
-    if not provided and (runs_to_limit or rng.random() < 0.5):
-        faults.append(f"slow-hook {owner}/down@{whole}")
+        faults.append(_voter_restart(rng, voters, last_renewal, lease))
+    if not has_provider and (runs_to_limit or rng.random() < 0.5):
+        faults.append(f"slow-hook {owner}/down@{plan.whole}")
     if runs_to_limit or rng.random() < 0.3:
         faults += [f"drift {owner}:-5%@0.1-{end}", f"drift {','.join(others)}:+5%@0.1-{end}"]
     return end, faults
 
 
-def _renewal_faults(
-    rng: random.Random,
-    way: str,
-    owner: str,
-    others: list[str],
-    lease: float,
-    *,
-    last: float,
-    end: float,
-    whole: str,
-) -> list[str]:
+def _renewal_faults(rng: random.Random, way: str, plan: _Siege) -> list[str]:
     """Return the faults that stop the owner's renewals in one of the `WAYS`."""
-    rest = f"{last:.2f}-{end}"
-    peers = ",".join(others)
+    owner = plan.owner
+    peers = ",".join(plan.others)
     if way == "cut":
-        return [f"cut {owner}/{peers}@{rest}"]
+        return [f"cut {owner}/{peers}@{plan.unrenewed}"]
     if way == "freeze":
         # Only the guard acts, at the deadline; an isolated daemon would release earlier.
-        return [f"freeze {owner}@{rest}"]
+        return [f"freeze {owner}@{plan.unrenewed}"]
     if way == "late":
         return [
-            f"latency 1-{rng.choice(LATENCIES)}ms@{whole}",
-            f"cut-one-way {owner}/{peers}@{rest}",
+            f"latency 1-{rng.choice(LATENCIES)}ms@{plan.whole}",
+            f"cut-one-way {owner}/{peers}@{plan.unrenewed}",
         ]
     if way == "stall":
         # Grants that arrive during the stall are queued until the owner resumes.
-        stall = rng.uniform(0.1, 0.9) * lease
+        resumes = plan.last_renewal + rng.uniform(0.1, 0.9) * plan.lease
         return [
-            f"latency 1-{rng.choice(LATENCIES)}ms@{whole}",
-            f"freeze {owner}@{last:.2f}-{last + stall:.2f}",
-            f"cut {owner}/{peers}@{last + 0.3:.2f}-{end}",
+            f"latency 1-{rng.choice(LATENCIES)}ms@{plan.whole}",
+            f"freeze {owner}@{plan.last_renewal:.2f}-{resumes:.2f}",
+            f"cut {owner}/{peers}@{plan.last_renewal + 0.3:.2f}-{plan.end}",
         ]
     return []  # "heard": the owner still reaches the voters, which restart instead
 
 
-def _voter_restart(rng: random.Random, voters: list[str], last: float, lease: float) -> str:
+def _voter_restart(rng: random.Random, voters: list[str], last_renewal: float, lease: float) -> str:
     """Return a restart of the voters, with or without their disks, near the last renewal."""
     kind = rng.choice(("restart", "restart-empty"))
-    moment = last + rng.uniform(-0.1, 0.4) * min(lease, 1.0)
+    moment = last_renewal + rng.uniform(-0.1, 0.4) * min(lease, 1.0)
     return f"{kind} {','.join(voters)}@{moment:.2f}"

@@ -1,7 +1,12 @@
 """Schedules in which nodes stay on an older configuration for minutes, among other faults.
 
 Each schedule has one of the `REASONS` for a node to miss a change from `BEGIN` on, and some
-`DISTURBANCES` while it is behind. `flip.simulation.schedules.changing` defines most of the edits.
+`DISTURBANCES` while it is behind. An *edit* is a function that modifies a configuration file;
+`flip.simulation.schedules.changing` defines most of them. The tables of reasons, disturbances and
+edits are at the end of this module.
+
+The fault `force` commits a file as a revision even if a node cannot receive it, and `rollout`
+reloads it node by node without a revision. `unusable` keeps a node from activating a change.
 A seed must keep its schedule, so the order of the random draws must not change.
 """
 
@@ -45,12 +50,12 @@ def with_outdated_nodes(seed: int, servers: int | None = None) -> Schedule:
     """
     rng = random.Random(seed)
     config = _cluster(rng, exclusive=seed % 4 == 1, servers=servers)
-    lag = _Lag(rng, config)
-    rng.choice(REASONS)(lag)
+    builder = _ScheduleBuilder(rng, config)
+    rng.choice(REASONS)(builder)
     for _ in range(rng.randint(2, 5)):
-        lag.disturb()
-    faults = sorted(lag.faults, key=lambda fault: read(fault).span.begin)
-    return Schedule(config, seed, lag.end, tuple(faults), files=lag.files)
+        builder.disturb()
+    faults = sorted(builder.faults, key=lambda fault: read(fault).span.begin)
+    return Schedule(config, seed, builder.end, tuple(faults), files=builder.files)
 
 
 def _cluster(rng: random.Random, *, exclusive: bool, servers: int | None) -> Settings:
@@ -81,7 +86,7 @@ def _without_preference(point: object) -> object:
     return point["id"] if isinstance(point, dict) else point
 
 
-class _Lag:
+class _ScheduleBuilder:
     """Collects the files and faults of one schedule.
 
     :ivar end: when the outdated node can catch up, and all other faults have ended.
@@ -110,18 +115,21 @@ class _Lag:
     def _cut_off(self, kind: str) -> None:
         """Let a node miss changes because of a TCP fault of this kind."""
         self._commit_first_revision()
-        if len(self._ids) == 2:  # a pair commits only what both nodes have accepted
+        if len(self._ids) == 2:
+            # A pair commits only what both nodes have accepted, so TCP fails after the commit.
             self.faults.append(f"unusable {self._behind}@{BEGIN - 1}-{self.end}")
             self.faults.append(f"{kind} {self._behind}@{BEGIN + 2 * COMMIT}-{self.end}")
             self._change("force", BEGIN, EDITS)
             return
         self.faults.append(f"{kind} {self._behind}@{BEGIN - 1}-{self.end}")
         if self._rng.random() < 0.5:
-            self._changes("force", review=TIME_LIMIT)
+            # The node is present, so each review waits for it until the TCP exchange times out.
+            self._force_changes(review=TIME_LIMIT)
         else:
+            # The node is absent during the first change, and cannot fetch it on its return.
             absence = self._rng.choice(("leave", "kill", "reboot"))
             self.faults.append(f"{absence} {self._behind}@{BEGIN - 6}-{BEGIN + 3}")
-            self._changes("force")
+            self._force_changes()
 
     def with_unusable_revision(self) -> None:
         """Let one node, or all that are not arbiters, fail to activate the changes."""
@@ -129,7 +137,7 @@ class _Lag:
         has_arbiter = self._holders != self._ids
         behind = self._holders if has_arbiter and self._rng.random() < 0.4 else [self._behind]
         self.faults.append(f"unusable {','.join(behind)}@{BEGIN - 1}-{self.end}")
-        self._changes("force")
+        self._force_changes()
 
     def with_unfinished_rollout(self) -> None:
         """Let a node keep its file while the others reload, in a cluster without revisions."""
@@ -158,11 +166,11 @@ class _Lag:
         if self._rng.random() < 0.8:  # otherwise the node misses even the first revision
             self.faults.append(f"force {self._edit(HARMLESS)}@{FOUNDED}")
 
-    def _changes(self, method: str, review: float = 0.0) -> None:
+    def _force_changes(self, review: float = 0.0) -> None:
         """Add a change, and sometimes a later one that leaves the node further behind."""
-        self._change(method, BEGIN, EDITS, review)
+        self._change("force", BEGIN, EDITS, review)
         if self._rng.random() < 0.3:
-            self._change(method, BEGIN + self._rng.randint(1, 60), EDITS, review)
+            self._change("force", BEGIN + self._rng.randint(1, 60), EDITS, review)
 
     def _change(
         self, method: str, at: float, edits: Mapping[str, Edit], review: float = 0.0
@@ -179,7 +187,12 @@ class _Lag:
             self.faults.append(f"{rng.choice(('kill', 'reboot'))} {','.join(self._ids)}@{span}")
 
     def _edit(self, edits: Mapping[str, Edit]) -> str:
-        """Derive a file from the latest one, and return its name."""
+        """Derive a file from the latest one, and return its name.
+
+        The edits `OF_FILES` are applied without a revision. They must therefore not move a resource
+        between exclusive data points, because only a revision can fence the old lease.
+        """
+        uses_revisions = edits is not OF_FILES
         before = configured(self._latest)
         while True:
             change = random_change(self._rng, self._latest, before, edits)
@@ -187,7 +200,6 @@ class _Lag:
                 continue
             kind, file, after = change
             needs_revision = any(moved_exclusive(before, after))
-            uses_revisions = edits is not OF_FILES
             if uses_revisions or not needs_revision:
                 break
         name = f"{len(self.files) + 1}-{kind}"
@@ -268,8 +280,13 @@ DISTURBANCES = (
     *("drain", "drain", "freeze", "cut", "upgrade"),
 )
 REASONS = (
-    *(_Lag.without_tcp, _Lag.with_unusable_revision, _Lag.with_different_file) * 2,
-    _Lag.with_stalling_transfers,
-    _Lag.with_unfinished_rollout,
-    _Lag.with_empty_state,
+    *(
+        _ScheduleBuilder.without_tcp,
+        _ScheduleBuilder.with_unusable_revision,
+        _ScheduleBuilder.with_different_file,
+    )
+    * 2,
+    _ScheduleBuilder.with_stalling_transfers,
+    _ScheduleBuilder.with_unfinished_rollout,
+    _ScheduleBuilder.with_empty_state,
 )

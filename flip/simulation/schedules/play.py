@@ -23,8 +23,8 @@ from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
-from flip.simulation.schedules.stops import LEAVING as LEAVING
-from flip.simulation.schedules.stops import RESTARTING as RESTARTING
+from flip.simulation.schedules.stops import LEAVING as LEAVING  # a released name
+from flip.simulation.schedules.stops import RESTARTING as RESTARTING  # a released name
 from flip.simulation.schedules.stops import StopLimit
 from flip.simulation.world import Violation, World
 
@@ -53,25 +53,24 @@ class ScheduleResult:
 def recovery_bound(config: Config) -> float:
     """Return the seconds allowed for convergence once faults have ended and all processes run.
 
-    The bound covers a node's longest self-imposed wait (the flapping penalty, its ineligibility
-    after `alive` failed, or the backoff before a hook retry), its failback delay and its health
-    checks, followed by a startup: regaining quorum, the initial sync and catching up. In exclusive
-    systems, voters that lost their disk and then claimants each wait about one lease; the bound
-    allows three.
+    The bound is the sum of everything that may have to happen in turn, each at its longest.
     """
     systems = config.systems.values()
-    waiting = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
-    waiting += max(
+    # The flapping penalty, the backoff before a hook retry, or ineligibility after `alive` failed.
+    own_wait = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
+    failback = max(
         (system.failback for system in systems if system.failback < math.inf), default=0.0
     )
     checks = max(
         (diagnosis_bound(check) for system in systems for check in system.checks), default=0.0
     )
-    hooks = 2 * max((system.hook_timeout for system in systems), default=0.0)
-    delay = max((system.delay for system in systems), default=0.0)
+    down_and_alive = 2 * max((system.hook_timeout for system in systems), default=0.0)
+    return_delay = max((system.delay for system in systems), default=0.0)
+    # Voters that lost their disk, and then claimants, each wait about one lease. A third is spare.
     leases = max((3 * system.lease for system in systems if system.exclusive), default=0.0)
+    # Two rounds of probes, to regain quorum and to catch up.
     probes = 2 * (rotation(config) + STRETCH * config.ping_timeout)
-    return waiting + checks + hooks + delay + leases + probes + STARTING
+    return own_wait + failback + checks + down_and_alive + return_delay + leases + probes + STARTING
 
 
 def play(
@@ -154,12 +153,16 @@ def _recover(world: World, invariants: Invariants, stops: StopLimit) -> Schedule
     cleared = world.now
     stops.wait()
     convergence = Convergence(world, invariants.neighbours)
-    recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
-    # Convergence must also be stable.
-    world.run(2 * world.base.gossip_interval)
-    if not convergence.reached() and _delays_failback(world):  # allow one late failback wait
-        recovery = _settle(world, convergence, ConvergenceLimit(world, invariants.truth)) - cleared
+
+    def converge_and_run_on() -> float:
+        """Return the recovery time, after running on to give the cluster a chance to diverge."""
+        converged = _settle(world, convergence, ConvergenceLimit(world, invariants.truth))
         world.run(2 * world.base.gossip_interval)
+        return converged - cleared
+
+    recovery = converge_and_run_on()
+    if not convergence.reached() and _delays_failback(world):  # allow one late failback wait
+        recovery = converge_and_run_on()
     if not convergence.reached():
         raise convergence.violated(cause=None)
     return ScheduleResult(
@@ -181,6 +184,7 @@ def _settle(world: World, convergence: Convergence, limit: ConvergenceLimit) -> 
     try:
         world.run_until(settled, recovery_bound(world.base) + _slow_jobs(world))
     except AssertionError as error:
+        # `violated` passes on the violation of a different invariant unchanged.
         raise convergence.violated(error) from None
     return world.now
 

@@ -24,8 +24,8 @@ def add_silent_role(rng: random.Random, system: dict[str, Any]) -> None:
 class SilentService:
     """Draws a sequence of faults for one replicated service.
 
-    An episode moves `now` forward with `_wait`, which returns the time *before* the wait. Once a
-    fault is to end, `_lasted` records it as having lasted from such a time until `now`.
+    An episode moves `now` forward with `_wait`. It notes the time at which a fault begins, and
+    once the fault is to end, `_lasted` records it as having lasted from that time until `now`.
 
     :param holders: the system's servers, in placement order.
     :param lease: the extra seconds that an acquisition may take.
@@ -49,14 +49,16 @@ class SilentService:
 
     def _overload(self) -> None:
         """Silence the primary, and perhaps a standby."""
-        began = self._wait(1, 10)
+        began = self.now
+        self._wait(1, 10)
         self._lasted(self._rng.choice(SILENCES), self._primary, began)
         if self._rng.random() < 0.3:
             self._lasted(self._rng.choice(SILENCES), self._standby(), began)
 
     def _promotion(self) -> None:
         """Replace a silent primary."""
-        began = self._wait(0.1, 6)
+        began = self.now
+        self._wait(0.1, 6)
         former = self._promote()
         self._wait(0.5, 6)
         self._maybe_demote(former)
@@ -65,8 +67,10 @@ class SilentService:
     def _isolation(self) -> None:
         """Cut a silent primary off, and perhaps replace it."""
         former = self._primary
-        began = self._wait(0.1, 5)
-        cut = self._wait(0.1, 4)
+        began = self.now
+        self._wait(0.1, 5)
+        cut = self.now
+        self._wait(0.1, 4)
         if self._rng.random() < 0.5:
             self._promote()
         self._wait(1, 6)
@@ -77,24 +81,25 @@ class SilentService:
     def _stale_return(self) -> None:
         """Boot a replaced primary slowly, and let its successor fail before or after that."""
         rng = self._rng
-        crashed = self._wait(0.1, 2)
+        crashed = self.now
+        self._wait(0.1, 2)
         former = self._promote()
         self._wait(5 + self._lease, 8 + self._lease)
-        before_boot = self._wait(0.1, 5)
-        self._lasted("reboot", former, crashed)
+        before_boot = self.now
+        self._wait(0.1, 5)
+        self._lasted("reboot", former, crashed)  # its node is back
         self._wait(0.1, 8)
-        self._lasted(rng.choice(BOOTS), former, crashed)
+        self._lasted(rng.choice(BOOTS), former, crashed)  # its service is back
         self._wait(0.1, rng.choice((3, 3, 3, 2 * OVERLAP)))
-        after_boot = self._wait(4, 8 + self._lease)
+        after_boot = self.now
+        self._wait(4, 8 + self._lease)
         kind = rng.choice(("reboot", *BOOTS))
         self._lasted(kind, self._primary, rng.choice((before_boot, after_boot)))
         self._maybe_demote(former)
 
-    def _wait(self, least: float, most: float) -> float:
-        """Advance the time by a random number of seconds; return the time before."""
-        before = self.now
+    def _wait(self, least: float, most: float) -> None:
+        """Advance the time by a random number of seconds."""
         self.now += self._rng.uniform(least, most)
-        return before
 
     def _lasted(self, kind: str, id: str, since: float) -> None:
         self.faults.append(f"{kind} {id}@{since:.2f}-{self.now:.2f}")

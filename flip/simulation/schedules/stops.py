@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from functools import partial
 
 from flip.programs.call import LONGEST_PAUSE, HookCall
 from flip.reconciler.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
@@ -53,8 +54,9 @@ class StopLimit(WorldObserver):
         world = self._world
         began = world.now
         # The earlier deadline first, so that it is not overshot while waiting for the later one.
-        self._wait(lambda machine: not _restarts(machine), began + LEAVING)
+        self._wait(_does_not_restart, began + LEAVING)
         self._wait(_restarts, began + LEAVING + RESTARTING)
+        # Only the machines that their hooks excuse are left.
         # This covers a hung `alive` with its rollback or a hung `down`, and the backoff after it.
         hook_time = 2 * max(
             (system.hook_timeout for system in world.base.systems.values()), default=0.0
@@ -62,29 +64,30 @@ class StopLimit(WorldObserver):
         world.run_until(lambda: not self._stopping(), hook_time + LONGEST_PAUSE)
 
     def _wait(self, concerned: Callable[[Machine], bool], end: float) -> None:
-        """Run until these machines have stopped, or until `end` if hooks hold them up.
-
-        A stop waits for state hooks, which run one at a time (R5), so their time does not count.
-        """
+        """Run until these machines have stopped, or until `end` if hooks hold them up."""
         world = self._world
-        before = {id: machine.state_hook_time for id, machine in world.machines.items()}
+        hook_times = {id: machine.state_hook_time for id, machine in world.machines.items()}
+        next_deadline = partial(self._next_deadline, concerned, end, hook_times)
+        # The deadline moves as machines stop or run state hooks. `run_until` raises the violation
+        # if it is reached instead.
+        while (deadline := next_deadline()) < math.inf:
+            world.run_until(lambda: next_deadline() != deadline, max(0.0, deadline - world.now))
 
-        def awaited() -> list[Machine]:
-            stopping = filter(concerned, self._stopping())
-            return [
-                machine for machine in stopping if world.now < end or not self._excused(machine)
-            ]
+    def _next_deadline(
+        self, concerned: Callable[[Machine], bool], end: float, hook_times: dict[str, float]
+    ) -> float:
+        """Return when the next of these machines must have stopped; infinity if none is awaited.
 
-        def deadline(machine: Machine) -> float:
-            return end + min(machine.state_hook_time - before.get(machine.id, 0.0), STATE_HOOKS)
+        A stop waits for state hooks, which run one at a time (R5), so their time extends `end`.
 
-        def earliest() -> float:
-            return min(map(deadline, awaited()), default=math.inf)
-
-        # The earliest deadline moves as machines stop or run state hooks. `run_until` raises the
-        # violation if it is reached instead.
-        while (limit := earliest()) < math.inf:
-            world.run_until(lambda: earliest() != limit, max(0.0, limit - world.now))
+        :param hook_times: each machine's `state_hook_time` when the wait began.
+        """
+        earliest = math.inf
+        for machine in filter(concerned, self._stopping()):
+            if self._world.now < end or not self._excused(machine):
+                in_state_hooks = machine.state_hook_time - hook_times.get(machine.id, 0.0)
+                earliest = min(earliest, end + min(in_state_hooks, STATE_HOOKS))
+        return earliest
 
     def _stopping(self) -> list[Machine]:
         return list(filter(_stops, self._world.machines.values()))
@@ -99,6 +102,10 @@ class StopLimit(WorldObserver):
 def _stops(machine: Machine) -> bool:
     """Return whether a node that has started is restarting or shutting down."""
     return _restarts(machine) or (machine.leaving and hasattr(machine.node, "restart"))
+
+
+def _does_not_restart(machine: Machine) -> bool:
+    return not _restarts(machine)
 
 
 def _restarts(machine: Machine) -> bool:
