@@ -85,7 +85,8 @@ class DataList:
     @staticmethod
     def of(points: tuple[str, ...]) -> DataList:
         """Return the list of these data points."""
-        # The cached index may have an equal tuple. Keep the caller's, which compares by identity.
+        # The cache may return a list with an equal but different tuple. Put the caller's back,
+        # because the fast paths of this module recognize a list with `is`.
         return replace(_index(points), points=points)
 
     def covers(self, phases: Mapping[str, Phase]) -> bool:
@@ -283,7 +284,8 @@ def _decode_system(
 ) -> Phases:
     former = lists.get(entry.former_digest, ())
     if entry.former_bitmaps and not entry.bitmaps:
-        # All claims are leftovers, as in an emptied system. Bitmaps allow incremental decoding.
+        # All claims are leftovers, as in an emptied system. Treat the former list as the system's
+        # own: turning its bitmaps into names would prevent the reuse of `before`.
         return _build_phases(system, entry.former_bitmaps, entry.names, former, before)
     leftovers = _leftovers(system, entry, former)
     return _build_phases(system, entry.bitmaps, leftovers, lists.get(entry.digest, ()), before)
@@ -388,16 +390,11 @@ def _build_phases(
     claims.named = {datum: phase for phase, listed in names.items() for datum in listed}
     claimed = reduce(or_, claims.bits.values(), 0)
     _check_range(system, claimed, points)
-    copied_bits = {}
     if isinstance(before, Phases) and before.points is points and not before.named:
-        claims.update(before)  # then remove the claims that have ended, and add the new phases
-        copied_bits = before.bits
-        ended = reduce(or_, copied_bits.values(), 0) & ~claimed
-        for datum in _points_with_bits(points, ended):
-            del claims[datum]
-    for phase, bits in claims.bits.items():
-        entered = bits & ~copied_bits.get(phase, 0)
-        claims.update(dict.fromkeys(_points_with_bits(points, entered), phase))
+        _fill_from_earlier(claims, before, claimed)
+    else:
+        for phase, bits in claims.bits.items():
+            claims.update(dict.fromkeys(_points_with_bits(points, bits), phase))
     claims.update(claims.named)
     bit_count = sum(map(int.bit_count, bits_by_phase.values()))
     name_count = sum(map(len, names.values()))
@@ -406,8 +403,23 @@ def _build_phases(
     return claims
 
 
+def _fill_from_earlier(claims: Phases, before: Phases, claimed: int) -> None:
+    """Fill the dict of `claims` to match its bitmaps, visiting only the bits that have changed.
+
+    :param before: earlier claims over the same list, without named ones.
+    :param claimed: the union of the bitmaps of `claims`.
+    """
+    claims.update(before)
+    ended = reduce(or_, before.bits.values(), 0) & ~claimed
+    for datum in _points_with_bits(claims.points, ended):
+        del claims[datum]
+    for phase, bits in claims.bits.items():
+        entered = bits & ~before.bits.get(phase, 0)
+        claims.update(dict.fromkeys(_points_with_bits(claims.points, entered), phase))
+
+
 def _points_with_bits(points: Sequence[str], bits: int) -> list[str]:
-    """Return the data points whose bits are set."""
+    """Return the data points whose bits are set: 0b110 over a, b and c gives b and c."""
     if not bits:
         return []
     first = (bits & -bits).bit_length() - 1  # the position of the lowest set bit

@@ -12,6 +12,13 @@ member advertises DRAINED, and encodes the state that it would otherwise have in
 
 A *role check* says whether a node's service is the primary (R11 in docs/internals/design.md). A
 node that passes it beside the owner is a *second primary*, and is *barred* if that lasts too long.
+
+A member's state can be read in these ways:
+
+    eligibility_state      as advertised, which placement uses
+    state_without_setting  as it would be without a host setting
+    displayed_state        as advertised, but UNFIT for a host setting
+    displayed_standing     the word that operators see, from `state_name` and `refined`
 """
 
 from __future__ import annotations
@@ -136,9 +143,13 @@ class ExclusionCause(enum.IntEnum):
     def precedence(self) -> tuple[EligibilityState, bool, int]:
         """The sort key among several causes.
 
-        Causes are ordered by their state and then by their value, with two exceptions. UNDETECTED
-        ranks lowest in its state, so that it does not hide a cause that makes VIPs dead. The
-        `ROLE_CAUSES` rank as DRAINED, so that they do not hide that a node could not take over.
+        Only the highest is advertised, so it hides the others. Causes are ordered by their state
+        and then by their value, with two exceptions:
+
+        - UNDETECTED ranks lowest in its state, so that it does not hide a cause, such as LINK, that
+          keeps VIPs from working.
+        - The `ROLE_CAUSES` rank as DRAINED, so that they do not hide that a standby could not take
+          over.
         """
         rank = _State.DRAINED if self in ROLE_CAUSES else self.state
         is_above_lowest = self is not ExclusionCause.UNDETECTED
@@ -247,7 +258,7 @@ def is_drained(record: Record | None, system: str) -> bool:
 
 def check_penalty(record: Record | None, system: str) -> int:
     """Return the sum of the penalties of a member's failing checks."""
-    return penalties(record).get(system, 0) % SETTING_PENALTY
+    return penalties(record).get(system, 0) % SETTING_PENALTY  # without the `setting_penalty`
 
 
 def penalties(record: Record | None) -> Mapping[str, int]:
@@ -266,6 +277,7 @@ def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str,
     old_penalties = penalties(before)
     new_penalties = penalties(after)
     for system in sorted({*old_penalties, *new_penalties}):
+        # The remainder leaves out the `setting_penalty`.
         old = old_penalties.get(system, 0) % SETTING_PENALTY
         new = new_penalties.get(system, 0) % SETTING_PENALTY
         if old != new:

@@ -21,21 +21,25 @@ from flip.wire.forecast import Forecast
 
 INCARNATIONS = 2**62  # millisecond timestamps need 41 bits, so valid values stay far below
 Incarnation = Annotated[int, msgspec.Meta(ge=0, lt=INCARNATIONS)]
-# These limits bound the memory that a faulty peer can consume. The types serve for any field with
-# the same limit: `Incarnation` for counters and offsets, `Digest` for short byte strings such as
-# addresses, and `Standings` for longer ones.
+# These limits bound the memory that a faulty peer can consume.
+Count = Incarnation  # any other number that cannot be negative
 Name = Annotated[str, msgspec.Meta(max_length=255)]
-Digest = Annotated[bytes, msgspec.Meta(max_length=64)]
-Standings = Annotated[bytes, msgspec.Meta(max_length=4096)]
+ShortBytes = Annotated[bytes, msgspec.Meta(max_length=64)]
+LongBytes = Annotated[bytes, msgspec.Meta(max_length=4096)]
+Digest = ShortBytes  # a hash
+Standings = LongBytes  # see `Record.standings`
 Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
-PEER_PROBES = 1  # the bit of `Record.features` for `ProbeRequest`
-SERVICES = 2  # the bit for `units` and the other settings that came with it
-ROLE_ANSWERS = 4  # the bit for `standby` and `timeout_penalty`
-MANUAL_FAILBACK = 8  # the bit for the `failbacks` of a revision
-GRANT_POLLS = 16  # the bit for `GrantPoll`
-CONFIG_SUMMARIES = 32  # the bit for `SummaryRequest` and `Record.comparisons`
-FORMER_LISTS = 64  # the bit for claims as bitmaps over a former list
+
+# The bits of `Record.features`. Each says that a member understands a message or some settings.
+PEER_PROBES = 1  # `ProbeRequest`
+SERVICES = 2  # `units` and the other settings that came with it
+ROLE_ANSWERS = 4  # `standby` and `timeout_penalty`
+MANUAL_FAILBACK = 8  # the `failbacks` of a revision
+GRANT_POLLS = 16  # `GrantPoll`
+CONFIG_SUMMARIES = 32  # `SummaryRequest` and `Record.comparisons`
+FORMER_LISTS = 64  # claims as bitmaps over a former list
+
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 
 
@@ -78,7 +82,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     member: Name
     incarnation: Incarnation
-    version: Incarnation
+    version: Count
     status: Status
     birth: Incarnation
     boot: int
@@ -88,14 +92,14 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     ineligible: tuple[Name, ...] = ()
     protocol: int = 1
     standings: Standings = b""
-    revision: Incarnation = 0
-    restart: Incarnation = 0
-    impairments: Standings = b""
-    features: Incarnation = 0  # a bit for each optional message or setting that it understands
-    roles: Standings = b""  # encoded by `flip.wire.roles`
-    subnets: Standings = b""  # encoded by `flip.wire.subnets`
-    files: Digest = b""  # encoded by `flip.wire.files`
-    comparisons: Standings = b""  # encoded by `flip.wire.summaries`
+    revision: Count = 0
+    restart: Count = 0
+    impairments: LongBytes = b""
+    features: Count = 0  # a bit for each optional message or setting that it understands
+    roles: LongBytes = b""  # encoded by `flip.wire.roles`
+    subnets: LongBytes = b""  # encoded by `flip.wire.subnets`
+    files: ShortBytes = b""  # encoded by `flip.wire.files`
+    comparisons: LongBytes = b""  # encoded by `flip.wire.summaries`
 
     @property
     def stamp(self) -> tuple[int, int]:
@@ -228,7 +232,7 @@ class ClaimNumber(NamedTuple):
     """
 
     generation: Incarnation
-    counter: Incarnation
+    counter: Count
 
 
 Numbered = tuple[Datum, ClaimNumber]  # a data point and the number of a claim to it
@@ -349,9 +353,9 @@ class ProbeRequest(msgspec.Struct, array_like=True, tag=17, gc=False):
     digest: int
     nonce: int
     system: Name
-    place: Incarnation
-    vips: Annotated[tuple[Digest, ...], msgspec.Meta(min_length=1, max_length=32)]
-    control: Digest = b""
+    place: Count
+    vips: Annotated[tuple[ShortBytes, ...], msgspec.Meta(min_length=1, max_length=32)]
+    control: ShortBytes = b""
     updates: tuple[Update, ...] = ()
 
 
@@ -364,8 +368,8 @@ class ProbeReport(msgspec.Struct, array_like=True, tag=18, gc=False):
     incarnation: Incarnation
     digest: int
     nonce: int
-    asker: Digest
-    macs: tuple[Digest, ...]
+    asker: ShortBytes
+    macs: tuple[ShortBytes, ...]
     updates: tuple[Update, ...] = ()
     has_worked: bool = False
 
@@ -376,7 +380,7 @@ class SummaryRequest(msgspec.Struct, array_like=True, tag=21, gc=False):
     incarnation: Incarnation
     digest: int
     nonce: int
-    offset: Incarnation
+    offset: Count
     updates: tuple[Update, ...] = ()
 
 
@@ -390,7 +394,7 @@ class SummaryPart(msgspec.Struct, array_like=True, tag=22, gc=False):
     digest: int
     nonce: int
     checksum: Digest
-    size: Incarnation
+    size: Count
     content: bytes
     updates: tuple[Update, ...] = ()
 
@@ -415,13 +419,16 @@ class RequestType(enum.IntEnum):
 class ConsensusRequest(msgspec.Struct, array_like=True, tag=12, gc=False):
     """A request in the consensus on revision `number`; see `flip.consensus.paxos`.
 
-    `disk` is the sender's storage ID.
+    :ivar matter: what the receiver is asked to do.
+    :ivar ballot: the proposer's, for PREPARE and ACCEPT.
+    :ivar document: the proposed revision, for EXAMINE and ACCEPT. TELL may carry the sender's own.
+    :ivar disk: the sender's storage ID.
     """
 
     incarnation: Incarnation
     nonce: int
     matter: RequestType
-    number: Incarnation
+    number: Count
     ballot: Ballot
     document: bytes = b""
     disk: Name = ""
@@ -462,19 +469,19 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     incarnation: Incarnation
     nonce: int
     disk: Name
-    in_force: Incarnation
+    in_force: Count
     promised: Ballot
     accepted: Ballot | None = None
     document: bytes = b""
     complaints: tuple[str, ...] = ()
     running: str = ""
     pending: str = ""
-    released: Incarnation = 0
+    released: Count = 0
     unservable: tuple[Unservable, ...] = ()
     yields: bool = False
     forecast: Forecast | None = None
     founded: bool = False
-    features: Incarnation = 0
+    features: Count = 0
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

@@ -58,7 +58,7 @@ _COUNTER_SIZE = 8  # bytes at the end of the header
 _GCM_VERSION = 1  # the protocol version that uses AES-GCM
 _NONCE_PREFIX = bytes(4)  # a nonce has 12 bytes, a counter 8
 
-WIDTH = 4096  # counters below the highest that are still accepted out of order
+WIDTH = 4096  # of a `ReplayWindow`: counters below the highest that are accepted out of order
 _MASK = (1 << WIDTH) - 1
 
 
@@ -184,7 +184,8 @@ class Seal:
             for version in VERSIONS
             for channel in Transport
         }
-        self._senders = _senders(tuple(members))
+        # For each `Transport`, the accepted senders by the header's bytes up to the boot ID.
+        self._sender_by_prefix = _prefix_tables(tuple(members))
         self.revoked: Sequence[bytes] = ()
         self.overhead = (
             len(self._headers[OLDEST_VERSION, Transport.UDP]) + _BOOT_AND_COUNTER.size + TAG_SIZE
@@ -216,9 +217,9 @@ class Seal:
 
     def admit(self, members: Collection[str], guests: Collection[str]) -> None:
         """Accept packets from `members`, and over TCP from `guests` as well."""
-        by_udp, _ = _senders(tuple(members))
-        _, by_tcp = _senders((*members, *guests))
-        self._senders = by_udp, by_tcp  # indexed by `Transport`
+        by_udp, _ = _prefix_tables(tuple(members))
+        _, by_tcp = _prefix_tables((*members, *guests))
+        self._sender_by_prefix = by_udp, by_tcp  # indexed by `Transport`
 
     def seal(self, payload: bytes, channel: Transport, peer: str = "", key: bytes = b"") -> bytes:
         """Build a packet in the version that `set_version` set for `peer`, by default the oldest.
@@ -255,7 +256,7 @@ class Seal:
         sender_length = packet[2] if len(packet) >= _FIXED_HEADER else 0
         sender_end = _FIXED_HEADER + sender_length
         header_end = sender_end + _BOOT_AND_COUNTER.size
-        sender = self._senders[channel].get(packet[:sender_end])
+        sender = self._sender_by_prefix[channel].get(packet[:sender_end])
         if sender is None or len(packet) < header_end + TAG_SIZE:
             raise _unreadable(packet, channel)
         boot, counter = _BOOT_AND_COUNTER.unpack_from(packet, sender_end)
@@ -264,21 +265,36 @@ class Seal:
         run = self._runs.get(sender, _NO_RUNS).get(boot)
         ciphers = run.ciphers if run else [self._ciphers(key, sender, boot) for key in self._keys]
         header = packet[:header_end]
+        sealed = packet[header_end:]
         try:
-            payload, key_index = _decrypt(ciphers, header, packet[header_end:], sender)
+            payload, key_index = _decrypt(ciphers, header, sealed, sender)
         except UnauthenticPacket:
             if channel is Transport.UDP:
                 raise
-            revoked_ciphers = [self._ciphers(key, sender, boot) for key in self.revoked]
-            payload, key_index = _decrypt(revoked_ciphers, header, packet[header_end:], sender)
-            raise RevokedKeyPacket(sender, self.revoked[key_index], payload) from None
+            raise self._revoked_key_error(header, sealed, sender, boot) from None
         if run is None:  # only an authentic packet may create state
-            run = _Run(ciphers)
-            self._runs.setdefault(sender, {})[boot] = run
-            self._evict_runs(sender)
+            run = self._add_run(sender, boot, ciphers)
         if not run.window(channel).admit(counter):
             raise ReplayedPacket(f"(packet {counter} from {sender})")
         return Opened(sender, boot, payload, self._keys[key_index])
+
+    def _revoked_key_error(
+        self, header: bytes, sealed: bytes, sender: str, boot: int
+    ) -> RevokedKeyPacket:
+        """Return the error for a packet that a revoked key decrypts.
+
+        :raises UnauthenticPacket: no revoked key decrypts it either.
+        """
+        ciphers = [self._ciphers(key, sender, boot) for key in self.revoked]
+        payload, key_index = _decrypt(ciphers, header, sealed, sender)
+        return RevokedKeyPacket(sender, self.revoked[key_index], payload)
+
+    def _add_run(self, sender: str, boot: int, ciphers: list[Cipher]) -> _Run:
+        """Begin to track the replay windows of a sender's run."""
+        run = _Run(ciphers)
+        self._runs.setdefault(sender, {})[boot] = run
+        self._evict_runs(sender)
+        return run
 
     def set_version(self, peer: str, version: int) -> None:
         """Set the protocol version for `peer`, capped at the newest that this node supports."""
@@ -310,7 +326,7 @@ def _header(version: int, channel: Transport, sender: str) -> bytes:
 
 
 @lru_cache(maxsize=8)
-def _senders(members: tuple[str, ...]) -> tuple[Mapping[bytes, str], ...]:
+def _prefix_tables(members: tuple[str, ...]) -> tuple[Mapping[bytes, str], ...]:
     """Return, for each channel, a map from header prefix to member ID."""
     return tuple(
         {_header(version, channel, id): id for version in VERSIONS for id in members}
@@ -351,7 +367,7 @@ def _decrypt(
 
 
 class ReplayWindow:
-    """A sliding window of the counters seen from one run of a sender on one channel."""
+    """A sliding window of the `WIDTH` latest counters of one run of a sender on one channel."""
 
     __slots__ = ("_highest", "_seen")
 
