@@ -66,31 +66,34 @@ class CrashListener:
         self._endpoint = UNIXClientEndpoint(reactor, socket)
         self._crashed = crashed
         self._connection: _Subscription | None = None
-        self._properties: dict[str, dict[str, Any]] = {}  # as last signalled, by watched service
+        # The watched services, each with its properties as last signalled.
+        self._properties: dict[str, dict[str, Any]] = {}
         self._warned = False
 
     def watch(self, services: Collection[str]) -> None:
         """Report the crashes of these services, and restore a lost connection or subscription."""
         self._properties = {name: self._properties.get(name, {}) for name in services}
-        if self._connection is None and services:
+        if not services:
+            if self._connection is not None:
+                self._connection.close()  # `_lost` follows, and does not warn
+        elif self._connection is None:
             self._connection = _Subscription(self._received, self._lost)
             connectProtocol(self._endpoint, self._connection).addErrback(self._lost)
-        elif self._connection is not None and services:
-            self._connection.subscribe()
-        elif self._connection is not None:
-            self._connection.close()
+        else:
+            self._connection.subscribe()  # in case systemd has forgotten the subscriber
 
     def _lost(self, reason: Failure) -> None:
         """Warn once, and forget the connection; the next call of `watch` connects again."""
         self._connection = None
-        if self._properties and not self._warned:
+        was_needed = bool(self._properties)
+        if was_needed and not self._warned:
             self._warned = True
             _log.warn(
                 "no connection to D-Bus ({reason}); until it is restored, the crash of a unit with"
                 " Restart= may not count towards a quarantine; check dbus.service",
                 reason=reason.getErrorMessage(),
             )
-        self._properties = {}
+        self._properties = {}  # signals will be missed, so these values go stale
 
     def _received(self, path: str, signal: bytes) -> None:
         """Handle a change. systemd signals a service's `Result` just before its `SubState`."""
