@@ -90,8 +90,10 @@ def makeService(options: Mapping[str, Any]) -> IService:
 
     sys.setswitchinterval(SWITCH_INTERVAL)
     reactor.installNameResolver(ThreadedResolver(reactor))
+    # After `flip restart`, the ticket says whether the previous run `keeps` its resources active.
     ticket = decode_ticket(reexec.inherited_state())
-    # If this run fails to start after a restart, it must release what the previous one kept.
+    # If this process exits before the node has started, the fallback executes Python with its
+    # `arguments`, if they are set, to release those resources. That then exits with its `status`.
     fallback = reexec.Fallback()
     if ticket is not None and ticket.keeps and ticket.state_dir:
         fallback.arguments = (*RELEASE, ticket.state_dir, ticket.id)
@@ -104,12 +106,10 @@ def makeService(options: Mapping[str, Any]) -> IService:
     except FlipError as error:
         print_error(str(error))
         systemd.notify(STATUS=summary(error))
-        # At boot, the address that identifies this host may appear later, so systemd must retry.
-        retry = systemd.enabled and options["id"] is None and _concerns_only_id(error)
-        # flip's unit does not restart after `BAD_CONFIGURATION`.
-        fallback.status = 1 if retry else BAD_CONFIGURATION
+        fallback.status = _exit_status(error, systemd, options["id"])
         raise SystemExit(fallback.status) from None
-    if ticket is not None and ticket.keeps and not ticket.state_dir:  # from an older version
+    if ticket is not None and ticket.keeps and not ticket.state_dir:
+        # The ticket of an older version lacks the state directory, which is known only now.
         fallback.arguments = (*RELEASE, str(loaded.config.state_dir), loaded.config.id)
     log.set_level(loaded.config.log_level)
     output = Output()
@@ -126,6 +126,17 @@ def makeService(options: Mapping[str, Any]) -> IService:
         started=fallback.started,
         no_restart=_why_no_restart(twistd),
     )
+
+
+def _exit_status(error: FlipError, systemd: SystemdLink, id: str | None) -> int:
+    """Return the exit status for an error that keeps the node from starting.
+
+    :param id: the value of ``--id``.
+    """
+    # At boot, the address that identifies this host may appear later, so systemd must retry.
+    retry = systemd.enabled and id is None and _concerns_only_id(error)
+    # flip's unit does not restart after `BAD_CONFIGURATION`.
+    return 1 if retry else BAD_CONFIGURATION
 
 
 def _concerns_only_id(error: FlipError) -> bool:

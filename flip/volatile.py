@@ -39,24 +39,34 @@ class VolatileFile:
 
     def for_writing(self) -> str:
         """Return the path at which to write the record."""
-        if self._directory is not None and not os.path.lexists(self._directory):
+        was_deleted = self._directory is not None and not os.path.lexists(self._directory)
+        if was_deleted:
             with suppress(OSError):  # systemd-logind empties /dev/shm when a user logs out
                 create_directory(self._state_dir)
         return self.for_reading()[0]
 
     def for_reading(self) -> list[str]:
         """Return the present path of the record, followed by any that earlier versions use."""
-        if self._directory is None or not _is_private(self._directory, self._owner):
-            directory = _find_directory(self._state_dir)
-            if directory is None:
-                return [self._on_disk]
+        directory = self._locate()
+        if directory is None:
+            return [self._on_disk]
+        return [os.path.join(directory, self._name), self._on_disk]
+
+    def _locate(self) -> str | None:
+        """Return the directory in memory, or None. Search only if the last one is not usable."""
+        if self._directory is not None and _is_private(self._directory, self._owner):
+            return self._directory
+        directory = _find_directory(self._state_dir)
+        if directory is not None:
             self._directory = directory
             with suppress(OSError):
                 self._owner = os.stat(self._state_dir).st_uid
-        return [os.path.join(self._directory, self._name), self._on_disk]
+        return directory
 
     def supersede(self) -> None:
-        """Empty a record that an earlier version has left on the disk. Only that is a write.
+        """Empty a record that an earlier version has left on the disk, if this one is in memory.
+
+        Unless there is such a record, nothing is written to the disk.
 
         :raises OSError: it cannot be emptied.
         """
@@ -110,7 +120,11 @@ def _find_directory(state_dir: AnyPath) -> str | None:
 
 
 def _candidates(state_dir: AnyPath) -> list[str]:
-    """Return the possible paths. Containers share path names, and file systems reuse inodes."""
+    """Return the possible paths of the directory in memory, in the order of `PARENTS`.
+
+    The name has both the inode of the state directory and a checksum of its path. Neither is enough
+    alone, because containers share path names, and file systems reuse inodes.
+    """
     status = os.stat(state_dir)
     checksum = zlib.crc32(os.fsencode(os.path.realpath(state_dir)))
     name = f"flip-records-{status.st_uid}-{status.st_dev}-{status.st_ino}-{checksum:08x}"
