@@ -58,7 +58,7 @@ class Reader:
             self.close()
 
     def close(self) -> None:
-        """Stop reading, and close the socket."""
+        """Stop reading, and close the socket after the current event-loop iteration."""
         free(self._reactor, self, self.sock.close)
 
 
@@ -118,7 +118,8 @@ class TimeSlicer:
     """A shared time budget that spreads long work over several event-loop iterations.
 
     All callers together use about one `SLICE` per iteration, so that the node can answer pings and
-    renew leases in between.
+    renew leases in between. A slice begins when a caller first asks for time, through `exhausted`
+    or `checkpoint`, and is reset in the next iteration.
     """
 
     def __init__(self, reactor: IReactorTime) -> None:
@@ -128,7 +129,7 @@ class TimeSlicer:
 
     @property
     def exhausted(self) -> bool:
-        """True if this iteration's time slice is used up."""
+        """True if this iteration's time slice is used up; the first query begins the slice."""
         now = self._reactor.seconds()
         if self._began is None:
             self._began = now

@@ -1,8 +1,16 @@
 """The subnets to which this host is attached, from which the interface of a VIP is detected.
 
-A VIP without a configured interface goes to the one whose subnet contains it. An interface is
-*dead* if it is enabled but has no carrier. Linux keeps routing through it, so replies from a VIP on
-a different interface in the same subnet would be lost.
+A VIP without a configured interface goes to the one whose subnet contains it. If several do,
+their state decides:
+
+- A *dead* interface is enabled but has no carrier. Linux keeps routing through it, so replies from
+  a VIP on a different interface in the same subnet would be lost.
+- A *stuck* interface is dead, but was detected while it was up. It takes precedence.
+- An *unusable* interface is not up or is a port, as of a bridge, and is not stuck. It counts only
+  if no other matches.
+- A subnet is *contested* if it is part of an overlap between a dead interface and a different one.
+  It is *diverted* if Linux does route it through a dead interface, which is then detected.
+- A subnet is *shared* if several usable interfaces have it. The one that already has VIPs wins.
 """
 
 from __future__ import annotations
@@ -127,8 +135,8 @@ class Subnets:
     :param unusable: the interfaces that count only if no other matches.
     :param stuck: the dead interfaces that are still relied on, and so take precedence.
     :param vips: the VIPs that are present, each on its configured or detected interface.
-    :ivar diverted: for each subnet that overlaps on an interface without carrier and another, the
-        one without carrier if Linux routes the subnet through it, and otherwise None.
+    :ivar diverted: by contested subnet, the dead interface through which Linux routes it, or None
+        if Linux routes it differently.
     :ivar shared: the subnets that several usable interfaces have, except link-local ones.
     """
 
@@ -191,8 +199,9 @@ class Subnets:
         usable = {(name, network) for name, network in matches if name not in self._unusable}
         narrowest = max((network for _, network in matches), key=lambda network: network.prefixlen)
         # Linux routes by the narrowest subnet, so only that one shows where replies go.
-        if usable and (dead := self.diverted.get(narrowest)):
-            return dead  # replies from a different interface would be lost
+        dead_route = self.diverted.get(narrowest)
+        if usable and dead_route:
+            return dead_route  # a VIP on a usable interface would lose its replies
         best = self._preferred(matches, usable)
         names = sorted({name for name, _ in best})
         if len(names) > 1:

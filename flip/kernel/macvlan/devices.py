@@ -4,7 +4,9 @@ In between, it keeps the settings that `flip.kernel.host_settings` prescribes, a
 that is damaged, so that it is created again with its addresses.
 
 A `Macvlan` describes what is wanted, and a `Link` what exists. A link is a macvlan if it has a
-`lower` interface; `is_macvlan` only tests whether a name has the form of flip's macvlans.
+`lower` interface; `is_macvlan` only tests whether a name has the form of flip's macvlans. A
+*rival* is a macvlan with a different name but the same parent and MAC address, such as one of
+keepalived. Linux lets only one of them be up.
 """
 
 from __future__ import annotations
@@ -106,20 +108,24 @@ class Macvlans:
             return {}
         gaining_address = {additions[address] for address in additions.keys() - self._added}
         self._added.update(additions)
-        errors = {}
         with_ipv6 = {additions[address] for address in additions if address.version == 6}
         macvlans = dict.fromkeys(additions.values())
-        for macvlan in macvlans:
-            await self._deleter.keep(macvlan.name)
-        self._watch.drain()
+        await self._cancel_deletions(macvlans)
+        errors = {}
         for macvlan in macvlans:
             try:
                 if macvlan in with_ipv6:
                     await self._delete_without_ipv6(macvlan)
-                await self._ensure(macvlan, extended=macvlan in gaining_address)
+                await self._ensure(macvlan, gains_address=macvlan in gaining_address)
             except AddressError as error:
                 errors[macvlan.name] = error
         return errors
+
+    async def _cancel_deletions(self, macvlans: Iterable[Macvlan]) -> None:
+        """Cancel the deletions that `retire` has scheduled, or wait for those that have begun."""
+        for macvlan in macvlans:
+            await self._deleter.keep(macvlan.name)
+        self._watch.drain()  # read the kernel's notifications, so that the table shows the result
 
     async def retire(self, interfaces: Iterable[str]) -> None:
         """Delete those of the interfaces that are flip's macvlans and have none of its addresses.
@@ -130,15 +136,17 @@ class Macvlans:
         if names := set(filter(is_macvlan, interfaces)):
             present = self._table.addresses
             self._added &= present.keys()
-            used = {
+            with_vips = {
                 address.interface
                 for address in present
                 if present[address].marked or address in self._added
             }
             occupied = {address.interface for address in present}
-            for name in sorted(names - occupied):
+            empty = names - occupied
+            with_only_other_addresses = names - empty - with_vips
+            for name in sorted(empty):
                 self._deleter.schedule(name)
-            await self._delete((names & occupied) - used)
+            await self._delete(with_only_other_addresses)
 
     def is_taken(self, name: str) -> bool:
         """Return whether a macvlan has a VIP of another node on this host."""
@@ -208,11 +216,14 @@ class Macvlans:
         return bool(damage)
 
     async def _adjust(self, macvlan: Macvlan, link: Link, read: Sysctls) -> None:
-        """Apply the difference between the settings that a macvlan has and those that it needs."""
+        """Apply the difference between the settings that a macvlan has and those that it needs.
+
+        :param read: returns a sysctl, or None if it is unreadable. Such a setting is made only the
+            first time, because each change causes another check.
+        """
         parent = self._table.links.get(macvlan.parent)
         if parent is None:
             return
-        # Settings that cannot be read are made once; each change would cause another check.
         first_time = self._configured.get(macvlan) != link.number
         if first_time or read(4, parent.name, "arp_ignore") is not None:
             await self.configure_parent(parent.name)
@@ -225,14 +236,18 @@ class Macvlans:
         if changes:
             request = requests.set_ipv4(link.number, changes)
             await self._require(f"set {', '.join(changes)} on {macvlan}", request)
+        await self._follow_parent(macvlan, link, parent)
+        if not first_time and addresses:  # the first time, it may not be up yet
+            await self._adjust_ipv6(link, parent, addresses, read)
+
+    async def _follow_parent(self, macvlan: Macvlan, link: Link, parent: Link) -> None:
+        """Give a macvlan the MTU and the VRF of its parent."""
         if link.mtu != parent.mtu:  # Linux only lowers it with the parent's
             request = requests.set_mtu(link.number, parent.mtu)
             await self._require(f"set the MTU of {macvlan}", request)
         if link.vrf != parent.vrf:
             request = requests.set_vrf(link.number, parent.vrf)
             await self._require(f"move {macvlan} to the VRF of its parent", request)
-        if not first_time and addresses:  # the first time, it may not be up yet
-            await self._adjust_ipv6(link, parent, addresses, read)
 
     async def _adjust_ipv6(
         self, link: Link, parent: Link, addresses: Collection[Address], read: Sysctls
@@ -264,16 +279,23 @@ class Macvlans:
                 yield address
 
     async def _delete_without_ipv6(self, macvlan: Macvlan) -> None:
-        """Delete a macvlan whose IPv6 was disabled, as by keepalived; netlink cannot enable it."""
+        """Delete a macvlan, and any rival that could be adopted, if its IPv6 is disabled.
+
+        keepalived disables it, for example, and netlink cannot enable it again.
+        """
         if macvlan in self._configured and lost_ipv6(macvlan.name):
-            previous_loss = self._lost_ipv6.get(macvlan, [])[-1:]
-            self._lost_ipv6[macvlan] = [*previous_loss, self._table.now()]
-            self._replaced[macvlan.name] = self._table.now(), "its IPv6 was disabled"
+            self._note_ipv6_loss(macvlan)
         names = [macvlan.name, *(link.name for link in self._rivals(macvlan))]
         await self._delete(filter(lost_ipv6, names))
 
-    async def _ensure(self, macvlan: Macvlan, *, extended: bool) -> None:
-        """Create or repair a macvlan; `extended` means that it is about to get a new address."""
+    def _note_ipv6_loss(self, macvlan: Macvlan) -> None:
+        """Record the loss for `obstacle` and `replacement`."""
+        previous_loss = self._lost_ipv6.get(macvlan, [])[-1:]
+        self._lost_ipv6[macvlan] = [*previous_loss, self._table.now()]
+        self._replaced[macvlan.name] = self._table.now(), "its IPv6 was disabled"
+
+    async def _ensure(self, macvlan: Macvlan, *, gains_address: bool) -> None:
+        """Create or repair a macvlan, or adopt a rival in its place."""
         links = self._table.links
         name = macvlan.name
         parent = links.get(macvlan.parent)
@@ -283,7 +305,7 @@ class Macvlans:
         if link is not None and link.lower is None:
             raise AddressError(f"{macvlan}: {name} is not a macvlan; rename it.", errno.EEXIST)
         if link is not None and self._is_ready(macvlan, link, parent):
-            if extended:
+            if gains_address:  # its settings depend on its addresses
                 await self._adjust(macvlan, link, sysctl)
             return
         rivals = self._rivals(macvlan)
@@ -394,7 +416,7 @@ class SettingsWatch:
             self._plan(at_once=True)
 
     def stop(self) -> None:
-        """Stop checking."""
+        """Stop checking, until the next `notify` or a change that concerns a macvlan."""
         self._timers.stop()
 
     def _plan(self, *, at_once: bool = False) -> None:
@@ -412,6 +434,7 @@ class SettingsWatch:
         earliest = self._began + SHORTEST * count
         wait = min(LONGEST, max(wait, earliest - now))
         is_needed = count > 0 or at_once or self._changed is not None
+        # `by` never postpones a pending check, but may bring it forward.
         if is_needed or self._timers.pending(self._begin):
             self._timers.by(now + wait, self._begin)
 

@@ -147,6 +147,7 @@ class KernelRequests:
         missing = list(range(len(requests)))
         for _ in range(ATTEMPTS):
             # Resending is safe: adding a present address or deleting an absent one is harmless.
+            # An exclusive creation that had succeeded, such as a macvlan's, then reports EEXIST.
             query = Batch({self._next_sequence(): position for position in missing}, results)
             data = b"".join(
                 frame(requests[position], sequence) for sequence, position in query.awaited.items()
