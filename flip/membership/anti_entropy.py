@@ -106,7 +106,7 @@ class AntiEntropy:
     def start_due(self) -> None:
         """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
         if self._quorum_tracker.ready and not self._has_work():
-            return
+            return  # the usual case: the initial sync is over, and gossip suffices
         if self._is_large_cluster:
             # Exchanges follow one another, so that they slow down when the nodes do.
             if self._exchanges.busy and self._now - self._last_attempt < self._pause:
@@ -120,6 +120,36 @@ class AntiEntropy:
         self._retry_failed_peers()
         self._fetch_unknown_claims()
 
+    def fetch(self, member: Member, source: str) -> None:
+        """Fetch a member's claims, preferably from `source`, which just sent its record.
+
+        The claims of one record are requested at most once per gossip interval.
+        """
+        if member.id == self._roster.me or member.record is None:
+            return
+        fetched_stamp, fetched_at = self._fetches.get(member.id, (None, 0.0))
+        if fetched_stamp != member.record.stamp:
+            self._request_claims(member, source)
+        elif self._now - fetched_at >= self._config.current.gossip_interval:
+            self._request_claims_again(member)
+
+    def _request_claims_again(self, member: Member) -> None:
+        """Ask the member itself, because the peer asked earlier did not deliver its claims.
+
+        A third party is asked as well if TCP to the member fails, or if the data lists that are
+        needed to decode the claims are still `missing`.
+        """
+        if member.missing or member.id in self._exchanges.errors:
+            self._ask_third_party(member.id)
+        self._request_claims(member, member.id)
+
+    def _request_claims(self, member: Member, preferred_peer: str) -> None:
+        assert member.record is not None  # `fetch` has checked it
+        peer = self._first_reachable(preferred_peer, member.id)
+        if peer is not None:
+            self._fetches[member.id] = member.record.stamp, self._now
+            self._begin(peer)
+
     def _has_work(self) -> bool:
         """Return whether a digest differs, an exchange has failed, or claims are unknown."""
         return bool(self._digests.differing or self._exchanges.errors or self._roster.unread)
@@ -130,7 +160,8 @@ class AntiEntropy:
         patience = 2 * self._config.current.gossip_interval
         overdue = []
         for peer, since in self._digests.differing.items():
-            is_overdue = replies.get(peer, since) - since >= patience
+            asked_at = replies.get(peer, since)  # when its last answered request was sent
+            is_overdue = asked_at - since >= patience
             if is_overdue and self._quorum_tracker.reachable.get(peer) and self._may_try(peer):
                 overdue.append((since, peer))
         if not overdue:
@@ -176,26 +207,6 @@ class AntiEntropy:
     @property
     def _is_large_cluster(self) -> bool:
         return len(self._roster.others) > SMALL
-
-    def fetch(self, member: Member, source: str) -> None:
-        """Fetch a member's claims, preferably from `source`, which just sent its record.
-
-        The claims of one record are requested at most once per gossip interval.
-        """
-        if member.id == self._roster.me or member.record is None:
-            return
-        fetched_stamp, fetched_at = self._fetches.get(member.id, (None, 0.0))
-        if fetched_stamp == member.record.stamp:
-            if self._now - fetched_at < self._config.current.gossip_interval:
-                return
-            source = member.id  # the peer asked earlier did not have this record's claims
-            # `missing` has the data lists that are needed to decode the claims.
-            if member.missing or member.id in self._exchanges.errors:
-                self._ask_third_party(member.id)
-        peer = self._first_reachable(source, member.id)
-        if peer is not None:
-            self._fetches[member.id] = member.record.stamp, self._now
-            self._begin(peer)
 
     def _ask_third_party(self, member: str) -> None:
         """Ask the other peers in turn, one per interval, in case TCP does not reach `member`."""

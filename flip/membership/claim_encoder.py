@@ -31,7 +31,8 @@ class ClaimEncoder:
     """Chooses the encoding of this node's claims.
 
     :param data: the configured data points of each system.
-    :param names: the same, followed by the other members of their groups.
+    :param names: the same, followed by the other members of their groups; these become the former
+        lists at the next `switch`.
     :param fits: returns whether a body fits a datagram together with this node's record.
     """
 
@@ -58,8 +59,8 @@ class ClaimEncoder:
         # was configured until now becomes the former one.
         releasing = unlisted(claims, self._data)
         kept = {system: former for system, former in self._former.items() if system in releasing}
-        self._former = {system: DataList.of(listed) for system, listed in self._names.items()}
-        self._former.update(kept)
+        until_now = {system: DataList.of(listed) for system, listed in self._names.items()}
+        self._former = until_now | kept
         self._still_configured = {
             system for system, former in self._former.items() if former.points in data.values()
         }
@@ -70,29 +71,36 @@ class ClaimEncoder:
         """Return the body for `claims`, and give the roster the lists that it refers to."""
         self._assumed_support = None
         leftovers = unlisted(claims, self._data)
-        renamed = all(self._is_renamed(system, names) for system, names in leftovers.items())
-        most_by_name = MOST_RENAMED if renamed else MOST_NAMES
-        leftover_count = sum(map(len, leftovers.values()))
-        if leftover_count <= most_by_name:
-            body = encode_claims(claims, self._data)
-            if not leftovers or self._fits(body):
-                return body
+        body = self._encode_by_name(claims, leftovers)
+        if body is not None:
+            return body
         self._assumed_support = self._is_supported()
         if not self._assumed_support:  # an older peer can read only names, however long
             return encode_claims(claims, self._data)
-        former = {system: self._covering(system, names) for system, names in leftovers.items()}
+        former = {system: self._covering(system, points) for system, points in leftovers.items()}
         self._roster.lists.update((listed.digest, listed.points) for listed in former.values())
         return encode_claims(claims, self._data, former)
 
-    def _is_renamed(self, system: str, names: Mapping[str, Phase]) -> bool:
-        """Return whether a system's former list is still configured, and has all of `names`."""
-        return system in self._still_configured and self._former[system].covers(names)
+    def _encode_by_name(self, claims: Claims, leftovers: Claims) -> bytes | None:
+        """Return a body that has any leftovers by name, or None if they are too many for that."""
+        if not leftovers:
+            return encode_claims(claims, self._data)
+        renamed = all(self._is_renamed(system, points) for system, points in leftovers.items())
+        most_by_name = MOST_RENAMED if renamed else MOST_NAMES
+        if sum(map(len, leftovers.values())) > most_by_name:
+            return None
+        body = encode_claims(claims, self._data)
+        return body if self._fits(body) else None
 
-    def _covering(self, system: str, names: Mapping[str, Phase]) -> DataList:
-        """Return a list with all of `names`, if possible the one that the peers have."""
+    def _is_renamed(self, system: str, leftovers: Mapping[str, Phase]) -> bool:
+        """Return whether a system's former list is still configured, and has all `leftovers`."""
+        return system in self._still_configured and self._former[system].covers(leftovers)
+
+    def _covering(self, system: str, leftovers: Mapping[str, Phase]) -> DataList:
+        """Return a list with all `leftovers`, if possible the one that the peers have."""
         former = self._former.get(system)
-        if former is None or not former.covers(names):
-            former = DataList.of(tuple(sorted(names)))
+        if former is None or not former.covers(leftovers):
+            former = DataList.of(tuple(sorted(leftovers)))
             self._former[system] = former
             self._still_configured.discard(system)
         return former

@@ -11,7 +11,8 @@ began (D4). `Membership` drives the `Detector`; rules D1 to D10 and R9 are in
 docs/internals/design.md.
 
 A *sweep* probes a sample of other peers, to tell a member's failure from this node's own. A *large*
-cluster has more than `SMALL` peers.
+cluster has more than `SMALL` peers. An *epoch* begins at startup, after a long stall, and when
+quorum is lost; earlier replies no longer count.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Callable, Iterable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
@@ -39,7 +40,7 @@ from flip.membership.roster import Change, Roster, State
 from flip.membership.rounds import PassiveMonitor, Rotation, RoundTimer
 from flip.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.timers import Timers
-from flip.wire.messages import RESTART_GRACE, RestartState, Status
+from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
@@ -49,6 +50,11 @@ STARTING = 40  # timeouts in place of `HESITATION`, for a member that has never 
 SECONDED = 3  # votes after which a node that lags probes the suspect ahead of its rotation
 
 _log = Logger()
+
+
+class _GracePeriod(NamedTuple):
+    boot: int  # the boot ID of the run that announced the restart
+    deadline: float
 
 
 class RestartGrace:
@@ -69,8 +75,7 @@ class RestartGrace:
         self._duration = duration
         self._changed = changed
         self._timers = Timers(clock)
-        # By member: the boot ID of the run that ends, and the end of the grace period.
-        self._grace_periods: dict[str, tuple[int, float]] = {}
+        self._grace_periods: dict[str, _GracePeriod] = {}  # by member
 
     def __contains__(self, member: str) -> bool:
         """Return whether a member is exempt, which it is for as long as its timer runs."""
@@ -81,8 +86,8 @@ class RestartGrace:
 
         Its new run may need this node for its quorum.
         """
-        _, deadline = self._grace_periods.get(member, (0, -math.inf))
-        return member in self or self._clock.seconds() < deadline
+        period = self._grace_periods.get(member)
+        return member in self or (period is not None and self._clock.seconds() < period.deadline)
 
     def learn(self, change: Change) -> None:
         """Apply a change of a peer's record or state."""
@@ -93,17 +98,25 @@ class RestartGrace:
             return
         is_restarting = record.restart == RestartState.RESTARTING and change.state is State.ALIVE
         if not is_restarting:
-            boot, _ = self._grace_periods.get(member, (record.boot, 0.0))
-            new_run_is_joining = record.boot != boot and record.status == Status.JOINING
-            if not new_run_is_joining:  # a joining run keeps its entry, for `restarts`
-                self._grace_periods.pop(member, None)
-            if member in self:
-                self._timers.cancel(self._changed, member)
-                self._changed(member)
+            self._end(member, record)
         elif before is None or before.stamp != record.stamp:  # a new announcement
-            duration = self._duration()
-            self._timers.start(duration, self._changed, member)
-            self._grace_periods[member] = record.boot, self._clock.seconds() + duration
+            self._begin(member, record)
+
+    def _begin(self, member: str, record: Record) -> None:
+        duration = self._duration()
+        self._timers.start(duration, self._changed, member)
+        self._grace_periods[member] = _GracePeriod(record.boot, self._clock.seconds() + duration)
+        self._changed(member)
+
+    def _end(self, member: str, record: Record) -> None:
+        """End any exemption; the period is kept for `restarts` while the next run is joining."""
+        period = self._grace_periods.get(member)
+        if period is not None:
+            next_run_is_joining = record.boot != period.boot and record.status == Status.JOINING
+            if not next_run_is_joining:
+                del self._grace_periods[member]
+        if member in self:
+            self._timers.cancel(self._changed, member)
             self._changed(member)
 
     def stop(self) -> None:
@@ -145,9 +158,11 @@ class LoadShedding:
         return len(self._roster.others) > SMALL and self._roster[id].record is None
 
     def hesitates(self, id: str, timeout: float, after: float = 0.0) -> bool:
-        """Return whether the first vote against a member must wait, `after` seconds from now.
+        """Return whether the first vote against a member must wait for a longer silence.
 
         A vote makes every node probe, gossip and reconcile, and so does its refutation.
+
+        :param after: the seconds from now at which the vote would be cast.
         """
         if not self.sheds or self._roster[id].votes:
             return False
@@ -185,7 +200,8 @@ class ProbeTransport(Protocol):
 class Detector:
     """Probes members, in rotation and on demand, and casts failure votes.
 
-    :param judged: called after every probe result and every round.
+    :param judged: re-evaluates quorum and readiness; called after every round, and after each probe
+        whose result may change them.
     :param ask_witness: pings the witnesses, if any are configured.
     :param shifted: called when the rotation continues at a different phase.
     """
@@ -412,7 +428,8 @@ class Detector:
         :param already: an expected ping from the member is overdue.
         """
         tracker = self._quorum_tracker
-        all_peers_help = 1 < len(self._roster.others) <= HELPERS + 1
+        possible_helpers = len(self._roster.others) - 1  # all peers but the target
+        all_peers_help = 0 < possible_helpers <= HELPERS
         if self._health.score or not all_peers_help:
             return math.inf
         if not tracker.reachable.get(id) or id not in tracker.round_trip:
@@ -437,8 +454,9 @@ class Detector:
             self._ask_witness()
         if self._shedding.is_unknown(probe.target):
             return  # a peer that could reach it would have gossiped its record
-        if self._shedding.sheds and probe.tries != TRIES - 1:
-            return  # the ack is probably queued here, so only the last try but one asks helpers
+        is_last_try_but_one = probe.tries == TRIES - 1
+        if self._shedding.sheds and not is_last_try_but_one:
+            return  # the ack is probably queued here, so helpers are asked only once
         if not self._roster.present(probe.target):
             return  # already down by quorum: the member has to respond directly to return
         absent = self._roster.absent
@@ -486,12 +504,15 @@ class Detector:
         # the target may have failed since.
         witnessed = self._quorum_tracker.witnessed(probe.midway)
         if not had_quorum_throughout:
-            if self._quorum_tracker.has_quorum:
+            if self._quorum_tracker.has_quorum:  # so the next probe can lead to a vote
                 self.probe_soon((probe.target,))
-        elif probe.once or self._shedding.hesitates(probe.target, self._timeout):
-            if not self._shedding.is_unknown(probe.target):
+            return
+        vote_must_wait = probe.once or self._shedding.hesitates(probe.target, self._timeout)
+        if vote_must_wait:
+            if not self._shedding.is_unknown(probe.target):  # that one will ping when it starts
                 self.probe_soon((probe.target,))
-        elif self._others_replied(probe.began, probe.target, witnessed):
+            return
+        if self._others_replied(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
 
     def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:

@@ -31,12 +31,13 @@ from flip.wire.messages import (
     ConsensusResponse,
     KeyRevoked,
     RequestType,
+    SyncMessage,
     decode_sync,
 )
 from flip.wire.seal import Seal
 
 # This request changes nothing on the peer, so its numbers are placeholders.
-# It is answered for guests as well as for members.
+# The peer answers it for members, and for guests: the other nodes that it admits to consensus.
 QUESTION = ConsensusRequest(0, 0, RequestType.TELL, 0, Ballot(0, 0, ""))
 
 
@@ -45,7 +46,7 @@ class Reaction(enum.Enum):
 
     REJECTS = enum.auto()  # it does not accept this node's ID, key or protocol version
     ANSWERS = enum.auto()  # it accepts this node, but its datagrams do not arrive here
-    YIELDS = enum.auto()  # it answers, and leaves the witness to this node
+    YIELDS = enum.auto()  # it answers, and lets this node break their tie with the witness
     REPLACED = enum.auto()  # it accepts this node, but is not the configured peer
 
 
@@ -65,28 +66,37 @@ async def inquire(
     protocol.send(peer, QUESTION)
     try:
         sender, answer = await protocol.message
-    except SyncFailed:
+    except SyncFailed:  # the connection ended without an answer
         if not protocol.rejected:
             return None
         # A daemon that still uses a revoked key rejects this node too, but does not count.
-        checks = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
-        started = [Deferred.fromCoroutine(check) for check in checks]
-        has_revoked_key = await gatherResults(started, consumeErrors=True)
-        return None if any(has_revoked_key) else Reaction.REJECTS
-    except UnknownSender:
+        has_revoked_key = await _has_any_revoked_key(reactor, seal, peer, address)
+        return None if has_revoked_key else Reaction.REJECTS
+    except UnknownSender:  # the answer names a sender that this node does not know
         return Reaction.REPLACED
     except WireError:
         return None  # a different program has the port
     finally:
         protocol.abort()
-    if sender in removed:
-        return None
-    if isinstance(answer, KeyRevoked):
+    return None if sender in removed else _reaction(peer, sender, answer)
+
+
+def _reaction(peer: str, sender: str, answer: SyncMessage) -> Reaction:
+    """Interpret an authenticated answer that `sender` gave at the address of `peer`."""
+    if isinstance(answer, KeyRevoked):  # it has revoked this node's key
         return Reaction.REJECTS
     if sender != peer:
         return Reaction.REPLACED
     yields = isinstance(answer, ConsensusResponse) and answer.yields
     return Reaction.YIELDS if yields else Reaction.ANSWERS
+
+
+async def _has_any_revoked_key(reactor: Any, seal: Seal, peer: str, address: Address) -> bool:
+    """Try all revoked keys at once; return whether the daemon at `address` accepts one."""
+    checks = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
+    started = [Deferred.fromCoroutine(check) for check in checks]
+    accepted = await gatherResults(started, consumeErrors=True)
+    return any(accepted)
 
 
 async def _has_key(reactor: Any, seal: Seal, peer: str, address: Address, key: bytes) -> bool:

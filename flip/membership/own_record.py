@@ -3,6 +3,9 @@
 A node that sees failure votes against itself, or a record of itself that it did not write, raises
 its incarnation above every one seen, which voids the votes. Two live processes with the same ID
 would outbid each other forever, so the one that started later must exit.
+
+Each process, or *run*, has a random *boot ID*, which its records carry. A record of this node that
+supersedes the one that this process wrote is *foreign*.
 """
 
 from __future__ import annotations
@@ -152,22 +155,27 @@ class OwnRecord:
         """Refute votes and foreign records, and re-encode the claims if peers' versions ask it."""
         if self.record.status == Status.LEFT:
             return
-        if change.member != self._roster.me:
-            if self._encoder.stale:
-                self._publish(frozenset(), claims_hash=self._encode())
-            return
+        if change.member == self._roster.me:
+            self._refute()
+        elif self._encoder.stale:
+            self._publish(frozenset(), claims_hash=self._encode())
+
+    def _refute(self) -> None:
+        """Raise the incarnation if the roster has votes against this node, or a foreign record."""
         me = self._roster[self._roster.me]
         record = me.record
-        # A record that wins against this process's own was written by a different process.
         foreign = record if record is not None and supersedes(record, self.record) else None
-        # Its writer is alive if it has outbid this node's leap, or has this run's own boot ID.
-        if foreign is not None and foreign.boot in self._superseded | {self.record.boot}:
+        if foreign is not None and self._has_live_writer(foreign):
             self._note_duplicate(foreign)
-        seen = max(me.incarnation, me.accused)
+        seen = me.incarnation  # the highest in any record, packet or vote
         overtaken = seen > self.record.incarnation or foreign is not None
         must_refute = overtaken or bool(me.voters)
         if must_refute and not self._must_exit:
             self._raise_above(seen, me.voters, foreign)
+
+    def _has_live_writer(self, foreign: Record) -> bool:
+        """Return whether its writer has outbid this node's `LEAP`, or has this run's boot ID."""
+        return foreign.boot in self._superseded or foreign.boot == self.record.boot
 
     def _note_duplicate(self, foreign: Record) -> None:
         if foreign.boot in self._duplicates:

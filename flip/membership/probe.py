@@ -3,6 +3,13 @@
 A ping is sent every sixth of the timeout. After a third of it, every retry also requests indirect
 probes (SWIM's ping-req). There are six tries because, with three nodes and 20 % loss, three tries
 give 0.13 false positives per ten minutes and six give 7e-6 (modelled).
+
+With a timeout of 1.5 s and no ack:
+
+    0 s, 0.25 s            ping
+    0.5 s                  ping, call `doubt`, and ask others
+    0.75 s, 1 s, 1.25 s    ping, and ask others
+    1.5 s                  the verdict
 """
 
 from __future__ import annotations
@@ -21,7 +28,7 @@ _log = Logger()
 
 TRIES = 6
 DIRECT_ONLY = 2  # tries before indirect probes start: a third of the timeout
-PROMPT = 60  # a packet is not overdue before the timeout divided by this has passed
+PROMPT = 60  # timeout / PROMPT is the shortest wait after which a packet is overdue
 ENOUGH = 5  # minimum tries for a timeout to count as a miss; fewer cause false positives
 
 
@@ -70,7 +77,7 @@ class Probe:
         self._clock = clock
         self._ping = ping
         self._ask_others = ask_others
-        self._on_suspicion = doubt
+        self._doubt = doubt
         self.tries = 0  # regular pings so far; extra ones do not count
         self._nudged = False  # `nudge` has sent a ping since the last try
         self._verdict: Deferred[Verdict] = Deferred()
@@ -79,8 +86,8 @@ class Probe:
         self._try_interval = duration / TRIES
         self._slot = 0  # the multiple of `_try_interval` for which the timer is set
         self._faulty = False  # a try raised an exception
-        self._overdue = overdue
-        self._alert = alert
+        self._extra_try_after = overdue
+        self._extra_try_asks_others = alert
         self.once = once
         # Not `Timers`, whose bookkeeping would add to the cost of every ping of an idle node.
         self._timer: IDelayedCall | None = None
@@ -98,9 +105,9 @@ class Probe:
     def start(self) -> Deferred[Verdict]:
         """Send the first ping; return a Deferred that fires with the verdict and never fails."""
         if self.once:
-            self._slot = TRIES  # skip all retries
-        if self._overdue < self._try_interval:  # otherwise the first retry comes sooner
-            self._timer = self._clock.callLater(self._overdue, self._extra_try)
+            self._slot = TRIES  # past the last try, so that `_schedule` waits for the deadline
+        if self._extra_try_after < self._try_interval:  # otherwise the first retry comes sooner
+            self._timer = self._clock.callLater(self._extra_try_after, self._extra_try)
         else:
             self._schedule()
         self._attempt(self._try)
@@ -151,7 +158,7 @@ class Probe:
     def _extra_try(self) -> None:
         self._schedule()
         self._attempt(self.ping)
-        if self._alert and not self._verdict.called:
+        if self._extra_try_asks_others and not self._verdict.called:
             self._attempt(lambda: self._ask_others(self))
 
     def _try(self) -> None:
@@ -160,7 +167,7 @@ class Probe:
         self._ping(self)
         if self.tries > DIRECT_ONLY:
             if self.tries == DIRECT_ONLY + 1:
-                self._on_suspicion(self)
+                self._doubt(self)
             self._ask_others(self)
 
     def _expire(self) -> None:

@@ -9,8 +9,12 @@ second time. A node that has been ready keeps its witness, or starting a misconf
 take away its quorum.
 
 Two starting nodes that answer each other's inquiries would both wait forever, so one of them
-*yields*: it tells the other to use the witness. It says so only while the other's answers keep it
-from its own witness, and those answers continue when the other serves.
+*yields*: its answer tells the other to use the witness. Both never do so. The yielding node is
+itself blocked by the other's answers, and stays blocked, because those continue once the other
+serves.
+
+In a *tie*, exactly half of the members are silent. They are a starting node's *opponents*: the
+peers that it would outvote with its witness.
 """
 
 from __future__ import annotations
@@ -61,7 +65,7 @@ class Refusals:
     refusal before it can vote. A refusal is checked again once per `ping_timeout`, and ends with
     the first inquiry to which no daemon reacts.
 
-    :param changed: called whenever `blocks_witness` may have changed.
+    :param changed: called when an inquiry or a round begins, alters or ends a refusal.
     :param reached: returns whether a witness has answered, even if this node may not use it.
     :ivar starting: whether this node has yet to become ready, or to adopt resources.
     :ivar removed: the IDs of the nodes that were removed from the cluster, or are leaving it.
@@ -157,6 +161,7 @@ class Refusals:
 
     @property
     def _has_witness(self) -> bool:
+        """True if a witness has answered since startup, the last long stall or loss of quorum."""
         return self._witness_reached(self._quorum_tracker.epoch)
 
     @property
@@ -182,8 +187,10 @@ class Refusals:
         reachable = self._quorum_tracker.reachable
         if peer not in roster or peer in self.removed or peer in roster.confirmed:
             return False
-        alone = not (self._quorum_tracker.has_quorum and any(reachable.values()))
-        return not reachable.get(peer) and (alone or peer in self._opponents())
+        if reachable.get(peer):
+            return False
+        is_in_cluster = self._quorum_tracker.has_quorum and any(reachable.values())
+        return not is_in_cluster or peer in self._opponents()
 
     def _round(self) -> None:
         """Inquire about each opponent, check known refusals again, and drop the irrelevant ones."""
@@ -211,10 +218,11 @@ class Refusals:
 
         def ended(result: Reaction | Failure | None) -> None:
             self._pending.remove(inquiry)
-            if limit.active():  # so a failure is not just the timeout
+            timed_out = not limit.active()
+            if not timed_out:
                 limit.cancel()
                 if isinstance(result, Failure) and self._running:
-                    result.raiseException()
+                    result.raiseException()  # neither the timeout nor `stop` has caused it
             self._ended(peer, began, None if isinstance(result, Failure) else result)
 
         inquiry.addBoth(ended).addErrback(partial(_log.failure, "cannot inquire about a peer"))
@@ -225,11 +233,16 @@ class Refusals:
         if began < self._concluded.get(peer, began):
             return  # a later inquiry has already ended
         self._concluded[peer] = began
-        if reaction is Reaction.YIELDS:  # that helps only a node that reaches its witness
-            reaction = None if self._has_witness else Reaction.ANSWERS
+        self._record(peer, self._refusal(peer, reaction))
+
+    def _refusal(self, peer: str, reaction: Reaction | None) -> Reaction | None:
+        """Return the refusal that a reaction amounts to, or None if it is harmless."""
+        if reaction not in (Reaction.ANSWERS, Reaction.YIELDS):
+            return reaction
+        if reaction is Reaction.YIELDS and self._has_witness:
+            return None  # yielding helps only a node that reaches its witness
         # Outside a tie, an answer is normal: an invited node gets one before it is a member.
-        normal = reaction is Reaction.ANSWERS and peer not in self._opponents()
-        self._record(peer, None if normal else reaction)
+        return Reaction.ANSWERS if peer in self._opponents() else None
 
     def _reached(self, peer: str) -> None:
         self._reactions.pop(peer, None)

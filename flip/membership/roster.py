@@ -39,7 +39,8 @@ from flip.wire.messages import Record, Status, Update, encode
 
 NOBODY: frozenset[str] = frozenset()
 
-# State, record, claims, accused incarnation and votes of a member before a merge.
+# State, record, claims, accused incarnation and votes of a member before a merge. One is built
+# for each merged update, so it is a plain tuple.
 _Before = tuple[State, Record | None, Claims | None, int, frozenset[str]]
 
 
@@ -266,20 +267,13 @@ class Roster:
         previous = member.update
         before = self._snapshot(member)
         voters_before = member.voters
-        sorted_voters = previous.voters
-        record = update.record
-        if record is not None and record.member == member.id and supersedes(record, member.record):
-            same_run = member.record is not None and member.record.boot == record.boot
-            member.record = record
-            earlier_features = member.features if same_run else 0
-            member.features = record.features | earlier_features  # older nodes relay none
+        if update.record is not None:
+            _merge_record(member, update.record)
         self._merge_claims(member, update.claims)
         self._merge_votes(member, update)
+        sorted_voters = previous.voters
         if member.voters is not voters_before and member.voters != voters_before:
-            # A failure in a large cluster brings many votes. If voters were only added, start from
-            # the previous order, because sorting is fast on nearly sorted input.
-            kept = sorted_voters if member.voters > voters_before else ()
-            sorted_voters = tuple(sorted((*kept, *member.voters.difference(kept))))
+            sorted_voters = _sort_voters(member.voters, voters_before, previous.voters)
         merged = Update(member.id, member.record, member.body, member.accused, sorted_voters)
         if merged != previous:
             # Keep the received object if it is equal, rather than a copy of it.
@@ -323,14 +317,17 @@ class Roster:
         voters = NOBODY
         is_repetition = update.accused == member.accused and member.voters.issuperset(update.voters)
         if update.voters and not is_repetition:
+            # Ignore unknown voters, and a member's vote against itself.
             voters = (self._voters & frozenset(update.voters)) - {member.id}
         if member.id == self.me:
             self._note_voted_down(member, update.accused, voters)
+        # Votes against a higher incarnation replace the stored ones; against the same, they add up.
         if voters and update.accused > member.accused:
             member.accused = update.accused
             member.voters = voters
         elif update.accused == member.accused and not voters <= member.voters:
             member.voters |= voters
+        # A record with a higher incarnation refutes them all.
         if member.record is not None and member.accused < member.record.incarnation:
             member.accused = member.record.incarnation
             member.voters = NOBODY
@@ -396,6 +393,26 @@ class Roster:
                 call_each(self._observers, change)
         finally:
             self._delivering = False
+
+
+def _merge_record(member: Member, record: Record) -> None:
+    """Keep the newer record, and the features of all records of the same run."""
+    if record.member == member.id and supersedes(record, member.record):
+        same_run = member.record is not None and member.record.boot == record.boot
+        member.record = record
+        earlier_features = member.features if same_run else 0
+        member.features = record.features | earlier_features  # older nodes relay none
+
+
+def _sort_voters(
+    voters: frozenset[str], before: frozenset[str], sorted_before: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Return `voters` in order, starting from the previous order if voters were only added.
+
+    A failure in a large cluster brings many votes, and sorting is fast on nearly sorted input.
+    """
+    kept = sorted_before if voters > before else ()
+    return tuple(sorted((*kept, *voters.difference(kept))))
 
 
 def _set_membership(ids: set[str], id: str, belongs: bool) -> None:

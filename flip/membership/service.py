@@ -5,6 +5,9 @@ Higher layers read `roster`, `has_quorum` and `ready`, publish through `own`, an
 The *roster* is the gossiped state of all members. The `QuorumTracker` has this node's first-hand
 evidence about them, which the `Detector` collects with probes. `Membership` creates these parts and
 passes events between them; docs/internals/failure-detection.md describes the rules.
+
+Evidence counts only within an *epoch*, which begins at startup, after a long stall, and when quorum
+is lost.
 """
 
 from __future__ import annotations
@@ -66,8 +69,9 @@ class SilentPeersMemory(Memory, frozen=True):
     :ivar down: the peers that were down, perhaps under an earlier quorum.
     :ivar silent_since: by unreachable peer, the first of its missed probes.
     :ivar sync_errors: by peer, why the last state exchange failed.
-    :ivar was_ready: whether the node may use its witness although a peer refuses it.
-    :ivar was_settled: whether it was ready when the run ended.
+    :ivar was_ready: whether the node had been ready at any time, and so may use its witness
+        although a peer refuses it.
+    :ivar was_settled: whether it was still ready when the run ended.
     """
 
     updates: tuple[Update, ...] = ()
@@ -219,8 +223,8 @@ class Membership(Service):
             shifted=self.lag_monitor.align,
         )
         self.sync = Sync(
-            reactor,
-            reactor,
+            reactor,  # as the clock
+            reactor,  # for TCP
             rng,
             seal,
             self.roster,
@@ -246,25 +250,10 @@ class Membership(Service):
         self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip, self.backoff)
         self._search = PeerSearch(reactor, self.detector.ping_unreachable)
         self.roster.subscribe(self._changed)
-        # A faulty peer may have driven the journal's incarnation up to the limit.
-        birth = min(birth, INCARNATIONS - 1)
-        record = Record(
-            member=config.id,
-            incarnation=birth,
-            version=0,
-            status=Status.JOINING,
-            birth=birth,
-            boot=boot,
-            config_digest=config.digest,
-            config_version=config.config_version,
-            protocol=PROTOCOL_VERSION,
-            restart=RestartState.SUPPORTED.value,
-            features=_features(),
-        )
         # This comes last: it publishes the first record, to which the parts above react.
         self.own = OwnRecord(
             self.roster,
-            record,
+            _first_record(config, birth, boot),
             _data(config),
             published=self.push_soon,
             raised=self._own_raised,
@@ -475,7 +464,8 @@ class Membership(Service):
         self._anti_entropy.start_due()
 
     def _exchange_states(self, peer: str) -> None:
-        # A peer that cannot reach this node would vote it down again after each exchange.
+        # While the witness is blocked, a running peer answers no pings of this node. A peer that
+        # cannot reach this node would vote it down again after each exchange.
         if self.running and not (self.protocol.mute or self.refusals.blocks_witness):
             self.sync.begin(peer)
 
@@ -520,6 +510,25 @@ class Membership(Service):
             self.protocol.mute = True
             self.sync.stop()
         call_each(self._duplicate_observers, started_later)
+
+
+def _first_record(config: Config, birth: int, boot: int) -> Record:
+    """Return the record with which a run joins the cluster."""
+    # A faulty peer may have driven the journal's incarnation up to the limit.
+    incarnation = min(birth, INCARNATIONS - 1)
+    return Record(
+        member=config.id,
+        incarnation=incarnation,
+        version=0,
+        status=Status.JOINING,
+        birth=incarnation,
+        boot=boot,
+        config_digest=config.digest,
+        config_version=config.config_version,
+        protocol=PROTOCOL_VERSION,
+        restart=RestartState.SUPPORTED.value,
+        features=_features(),
+    )
 
 
 def _is_urgent(change: Change) -> bool:

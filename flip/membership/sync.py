@@ -3,6 +3,9 @@
 Each side sends one message, split into frames. A frame carries at most `CHUNK` bytes and is
 encrypted separately, so that an unauthenticated client is rejected at its first frame and cannot
 make a node buffer more. The first byte of a frame's payload says whether more frames follow.
+
+A *guest* is a node that is not a member, but is admitted for consensus requests. The texts that are
+passed to errors here are details, in parentheses because they follow the error's own message.
 """
 
 from __future__ import annotations
@@ -72,7 +75,8 @@ class Sync(Factory):
     :param learnt: called with the peer after a successful state exchange.
     :param dropped: called with the error and the source address of a rejected frame.
     :ivar answers: the handler for consensus requests.
-    :ivar yields: returns whether this node leaves the witness to a peer.
+    :ivar yields: returns whether this starting node lets a peer break their tie with the witness;
+        consensus responses carry the result (`flip.membership.refusals`).
     :ivar guests: the addresses of nodes that are not members but can be sent consensus requests.
     :ivar errors: by peer, why the last exchange that this node started has failed.
     :ivar last: by peer, when the last exchange that this node started has succeeded.
@@ -150,7 +154,7 @@ class Sync(Factory):
     def buildProtocol(self, addr: IAddress | None) -> SyncProtocol | None:
         """Accept a connection, unless stopped or at the connection limit."""
         address = getattr(addr, "host", "?"), getattr(addr, "port", 0)
-        if self._stopped or not self._has_room(address):
+        if self._stopped or not self._make_room(address):
             return None
         protocol = SyncProtocol(self._clock, self._seal)
         self._accepted[protocol] = address
@@ -159,37 +163,31 @@ class Sync(Factory):
         protocol.message.addErrback(self._reject, protocol, address)
         return protocol
 
-    def _has_room(self, address: Address) -> bool:
+    def _make_room(self, address: Address) -> bool:
         """Return whether a new connection fits, evicting an unauthenticated one if necessary."""
         if len(self._accepted) < CONNECTIONS:
             return True
+        error = TooManyConnections(f"({CONNECTIONS})")
         unauthenticated = next(
             (protocol for protocol in self._accepted if protocol.peer is None), None
         )
-        if unauthenticated is not None:
-            address = self._accepted.pop(unauthenticated)
-            unauthenticated.abort()
-        self._dropped(TooManyConnections(f"({CONNECTIONS})"), address)
-        return unauthenticated is not None
-
-    def ask(self, peer: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
-        """Send a consensus request to `peer`; fail with `SyncFailed` or a connection error."""
-        return Deferred.fromCoroutine(self._ask(peer, question))
-
-    async def _ask(self, peer: str, question: ConsensusRequest) -> ConsensusResponse:
-        nonce = self._rng.getrandbits(63)
-        request = replace(question, incarnation=self._incarnation, nonce=nonce)
-        answer = await self._round_trip(peer, request)
-        if not isinstance(answer, ConsensusResponse) or answer.nonce != nonce:
-            raise SyncFailed(f"(the response from {peer} does not match the request)")
-        return answer
+        if unauthenticated is None:
+            self._dropped(error, address)
+            return False
+        evicted_address = self._accepted.pop(unauthenticated)
+        unauthenticated.abort()
+        self._dropped(error, evicted_address)
+        return True
 
     def _answer(
         self, received: tuple[str, SyncMessage], protocol: SyncProtocol
     ) -> Deferred[None] | None:
+        """Serve the request of an inbound connection: a consensus request or a state exchange."""
         sender, message = received
         if isinstance(message, ConsensusRequest) and self.answers is not None:
-            return self.answers(sender, message).addCallback(self._respond, sender, protocol)
+            return self.answers(sender, message).addCallback(
+                self._send_consensus_response, sender, protocol
+            )
         if sender not in self._roster:  # a guest may send only consensus requests
             raise UnknownSender(f"({sender} is not a member yet)")
         if not isinstance(message, SyncRequest):
@@ -209,7 +207,9 @@ class Sync(Factory):
         if sender != self._roster.me:
             self._learnt(sender)
 
-    def _respond(self, answer: ConsensusResponse, sender: str, protocol: SyncProtocol) -> None:
+    def _send_consensus_response(
+        self, answer: ConsensusResponse, sender: str, protocol: SyncProtocol
+    ) -> None:
         answer = replace(answer, incarnation=self._incarnation, yields=self.yields(sender))
         protocol.send(sender, answer)
         protocol.close()
@@ -226,6 +226,18 @@ class Sync(Factory):
             self._dropped(error, address)
         elif not isinstance(error, SyncFailed):
             _log.failure("cannot answer a state exchange", failure)
+
+    def ask(self, peer: str, question: ConsensusRequest) -> Deferred[ConsensusResponse]:
+        """Send a consensus request to `peer`; fail with `SyncFailed` or a connection error."""
+        return Deferred.fromCoroutine(self._ask(peer, question))
+
+    async def _ask(self, peer: str, question: ConsensusRequest) -> ConsensusResponse:
+        nonce = self._rng.getrandbits(63)
+        request = replace(question, incarnation=self._incarnation, nonce=nonce)
+        answer = await self._round_trip(peer, request)
+        if not isinstance(answer, ConsensusResponse) or answer.nonce != nonce:
+            raise SyncFailed(f"(the response from {peer} does not match the request)")
+        return answer
 
     async def _exchange(self, peer: str) -> None:
         """Send this node's state to `peer`, and merge the state and data lists that it returns."""
