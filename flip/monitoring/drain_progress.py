@@ -116,7 +116,8 @@ def _better_informed(node: NodeParts, vacant: Sequence[Point]) -> set[str]:
     """
     view = node.reconciler.cluster_view
     knows_newest = view.newest.received is not None  # it has a summary of that configuration
-    if knows_newest and not any(starmap(view.newest.is_listed, vacant)):
+    all_renamed_or_removed = knows_newest and not any(starmap(view.newest.is_listed, vacant))
+    if all_renamed_or_removed:
         return set(view.ranks.newest())
     return view.ranks.ahead() & view.unknown()  # they outrank it, and their claims are unreadable
 
@@ -133,6 +134,7 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
     for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
         if failing_system == name:
             yield f"{name}: the release of {datum} is failing: {system.holdings[datum].error}"
+    # A mismatch is no obstacle during a rollout, or while a new placement waits for its `delay`.
     if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)
 
@@ -142,6 +144,7 @@ def _last_resort(node: NodeParts, name: str) -> Iterator[str]:
     view = node.reconciler.cluster_view
     system = node.config.systems[name]
     candidates = view.candidates(name).servers
+    # A primary whose role check gets no answer remains the owner, candidate or not (R11).
     is_assigned = node.config.id in candidates or view.keeps_unconfirmed(name)
     keeps_serving = is_assigned and bool(node.reconciler.systems[name].wanted)
     drained = _drained_peers(node, name)
@@ -187,28 +190,48 @@ def _outdated(node: NodeParts, name: str) -> Iterator[str]:
 
 def _outdated_successors(node: NodeParts, name: str, kept: Sequence[str]) -> Iterator[str]:
     """Yield the reason if some of the `kept` data points wait for peers that are outdated."""
-    view = node.reconciler.cluster_view
-    system = node.reconciler.systems[name]
-    peers = view.candidates(name).servers - {node.config.id}
-    behind = peers & view.caretaking.passed_over(name)  # those that acquire nothing
-    if system.system.type in ONE_OWNER:
-        awaited = {
-            datum: id
-            for datum in kept
-            if (id := system.placement.next_owner(datum)) in behind
-            and not view.ready(id, name, datum)
-        }
-        data = list(awaited)
-        behind = frozenset(awaited.values())
+    if node.reconciler.systems[name].system.type in ONE_OWNER:
+        data, outdated_peers = _waiting_for_next_owner(node, name, kept)
     else:
-        # A replica waits for a replacement, which cannot come if every peer is unable to serve.
-        unable = {id for id in behind if not view.caretaking.serves_everything(id, name)}
-        data = [datum for datum in kept if unable == peers and not view.replaced(name, datum)]
+        data, outdated_peers = _waiting_for_replica(node, name, kept)
     if data:
         yield (
             f"{name}: this node keeps {few(data, NAMED)} because of an outdated configuration on"
-            f" {few(sorted(behind), NAMED)}, which should take over (run 'flip health' there)"
+            f" {few(sorted(outdated_peers), NAMED)}, which should take over"
+            " (run 'flip health' there)"
         )
+
+
+def _waiting_for_next_owner(
+    node: NodeParts, name: str, kept: Sequence[str]
+) -> tuple[list[str], frozenset[str]]:
+    """Return the data points whose next owner is outdated and cannot take over, and the owners."""
+    view = node.reconciler.cluster_view
+    placement = node.reconciler.systems[name].placement
+    peers = view.candidates(name).servers - {node.config.id}
+    outdated_peers = peers & view.caretaking.passed_over(name)  # those that acquire nothing
+    next_owners = {}
+    for datum in kept:
+        id = placement.next_owner(datum)
+        if id in outdated_peers and not view.ready(id, name, datum):
+            next_owners[datum] = id
+    return list(next_owners), frozenset(next_owners.values())
+
+
+def _waiting_for_replica(
+    node: NodeParts, name: str, kept: Sequence[str]
+) -> tuple[list[str], frozenset[str]]:
+    """Return the replicas that wait for a replacement in vain, and the outdated candidates.
+
+    None can come if every peer is outdated and finds some of the system's data points changed.
+    """
+    view = node.reconciler.cluster_view
+    peers = view.candidates(name).servers - {node.config.id}
+    outdated_peers = peers & view.caretaking.passed_over(name)  # those that acquire nothing
+    unable = {id for id in outdated_peers if not view.caretaking.serves_everything(id, name)}
+    if unable != peers:
+        return [], outdated_peers
+    return [datum for datum in kept if not view.replaced(name, datum)], outdated_peers
 
 
 def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) -> Iterator[str]:
