@@ -61,6 +61,11 @@ class UnitTests(ServiceCase):
         del self.system["provider"]
         self.expect("data[0]")
 
+    def test_data_point_without_a_valid_id_is_reported(self):
+        for written, place in (([5], "data[0][0]"), ({"members": ["a"]}, "data[0].id")):
+            self.systems["ip"] = {"type": "failover", "data": [written], "units": ["a.service"]}
+            self.expect(place)
+
     def test_instance_must_have_a_valid_name(self):
         for datum in ("", "é" * 40):
             self.systems["ip"] = {"type": "shard", "data": [datum], "units": ["w@.service"]}

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from flip.config.declarations import executable, program
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
-from flip.config.sections.points import id_of, ids
+from flip.config.sections.points import id_of, ids, written_points
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import UNITS_HOOK, Program
 from flip.unit_names import LONGEST_NAME, instance, is_template
@@ -75,7 +75,7 @@ def _conflicts(path: JsonPath, system: Section) -> Iterator[ValidationIssue]:
         yield ValidationIssue((*path, "remove_on_start"), message)
     if "provider" in system:
         return
-    for at, written in enumerate(system.get("data", ())):
+    for at, written in written_points(system):
         members = written.get("members", ()) if isinstance(written, dict) else written
         is_group = isinstance(members, list) and members != [id_of(written)]
         if is_group:
