@@ -28,7 +28,9 @@ COLOURS = {"red": 31, "green": 32, "yellow": 33, "blue": 34, "magenta": 35, "cya
 class Cell(NamedTuple):
     """A piece of text with a style, which consists of words from `EFFECTS` and `COLOURS`.
 
-    If `data` is set, the text is `lead` followed by that list, which `listed` may abbreviate.
+    :ivar data: set only by `listing`: the items that `text` enumerates. With them, a table can drop
+        whole items from a cell that is too wide.
+    :ivar lead: the part of `text` before those items.
     """
 
     text: str
@@ -47,15 +49,16 @@ class Page:
         # None if stdout is closed (`>&-`); print() then does nothing.
         self._file = unescaped(sys.stdout if file is None else file)
         terminal = self._file is not None and self._file.isatty()
-        self._styled = terminal and os.environ.get("TERM", "dumb") != "dumb"
+        # Whether the stream understands escape sequences, both for styles and for redrawing.
+        self._is_ansi = terminal and os.environ.get("TERM", "dumb") != "dumb"
         self._codes = _style_codes()
         self.width = shutil.get_terminal_size().columns
         # The free lines on the screen during a redraw; None until the first `begin`.
         self._lines_left: int | None = None
 
     def begin(self) -> None:
-        """Start redrawing the screen from the top; do nothing unless output is a terminal."""
-        if self._file is None or not self._styled:
+        """Start redrawing the screen from the top; do nothing on a dumb terminal or in a file."""
+        if self._file is None or not self._is_ansi:
             return
         self.width, height = shutil.get_terminal_size()
         if self._lines_left is None:
@@ -66,7 +69,7 @@ class Page:
     def end(self) -> None:
         """Finish a redraw: clear the rest of the screen and flush."""
         if self._file is not None:
-            self._file.write(CLEAR_REST if self._styled else "")
+            self._file.write(CLEAR_REST if self._is_ansi else "")
             self._file.flush()
 
     def line(self, *cells: Cell | str) -> None:
@@ -77,14 +80,14 @@ class Page:
             self._lines_left -= 1
             self._file.write(CLEAR_LINE)
         parts = [_printable(cell) for cell in cells]
-        if self._styled:
+        if self._is_ansi:
             text = "".join(_with_style(part, self._codes) for part in parts)
         else:
             text = "".join(part.text for part in parts).rstrip()
         # Escape the characters that the stream cannot encode.
         encoding = getattr(self._file, "encoding", None) or "utf-8"
         text = text.encode(encoding, "backslashreplace").decode(encoding)
-        print(text, file=self._file, flush=self._styled)
+        print(text, file=self._file, flush=self._is_ansi)
 
     def paragraph(self, lead: Cell, text: str) -> None:
         """Print `lead` followed by `text`, wrapped with a hanging indent."""
@@ -162,7 +165,10 @@ def listing(data: Sequence[str], lead: str = "") -> Cell:
 
 
 def listed(data: Sequence[str], width: int) -> str:
-    """Return the whole list if it fits `width`, or else its length and first items."""
+    """Return the whole list if it fits `width`, or else its length and the first items that fit.
+
+    With less and less room: "red, green, blue", "3: red, ...", "3".
+    """
     whole = ", ".join(data)
     if len(whole) <= width:
         return whole

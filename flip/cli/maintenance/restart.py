@@ -26,6 +26,7 @@ from flip.process.preflight import listener
 FAILED = 1
 UNSUPPORTED = 5
 
+# Time limits: for the node's response to the request, and then for its return.
 PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
 RETURNING = 40.0  # seconds, after any handover, for the new process and its initial sync
 POLL = 0.1  # seconds
@@ -57,8 +58,7 @@ def run(args: argparse.Namespace) -> int:
     try:
         answer = client.request(socket, "restart", timeout=PREPARING)
     except RequestRefused as error:
-        # Every version quotes an unknown command. Further lines are the output of a failed check.
-        if "'restart'" not in error.details.partition("\n")[0]:
+        if not _is_unknown_command(error):
             raise
         print(
             "The running version does not support 'flip restart'. Restart its service instead, for"
@@ -68,14 +68,13 @@ def run(args: argparse.Namespace) -> int:
         return UNSUPPORTED
     if answer["handover"] is not None:
         print(f"Handing over the resources, because {answer['handover']}.", flush=True)
+        # Watch no process: nothing is left to adopt, so the node may exit, and be started again by
+        # a supervisor.
+        lineage = Lineage(None)
     # The node may have lost its quorum since it reported its status.
     was_ready = was_ready and answer.get("in_touch", True)
     # The new process may listen on a different socket.
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
-    if answer["handover"] is not None:
-        # Stop watching the process: nothing is left to adopt, so it may exit, and be started
-        # again by a supervisor.
-        lineage = Lineage(None)
     try:
         status = _await_next_run(sockets, answer["boot"], lineage, ready=was_ready)
     except ProcessLookupError:
@@ -83,6 +82,13 @@ def run(args: argparse.Namespace) -> int:
     if status is None:
         return _fail(f"did not come back within {RETURNING:.0f} s, so its resources fail over")
     return _report_new_run(status, answer, was_ready=was_ready)
+
+
+def _is_unknown_command(refusal: RequestRefused) -> bool:
+    """Return whether the node has refused because its version has no `restart` command."""
+    # Every version quotes an unknown command. Further lines are the output of a failed check.
+    first_line = refusal.details.partition("\n")[0]
+    return "'restart'" in first_line
 
 
 def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:
@@ -135,31 +141,32 @@ def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: 
     """Return the status of the node's next run, or None if there is none in time.
 
     :param sockets: the control sockets of both runs.
-    :param boot: the boot ID of the old run.
+    :param boot: the `boot` in the status of the old run; each run has a different one.
     :param lineage: tells whether the node still has a process.
     :param ready: wait until that run is also ready and acting, unless the node was removed.
     :raises ProcessLookupError: the node has no process.
     """
     deadline = time.monotonic() + RETURNING
     last_printed = None
-    has_ended = False
+    polls_without_process = 0  # consecutive ones
     while True:
         status = _status(sockets)
         now = time.monotonic()
-        # Twice in a row, because a scan of the processes can miss one that forks meanwhile.
-        had_ended = has_ended
-        has_ended = status is None and lineage.has_ended()
-        if had_ended and has_ended:
+        if status is None and lineage.has_ended():
+            polls_without_process += 1
+        else:
+            polls_without_process = 0
+        if polls_without_process == 2:  # a single scan can miss a process that forks meanwhile
             raise ProcessLookupError
-        if status is not None and status["boot"] == boot:  # still the old run
-            if awaited := status.get("awaited"):  # hooks that it waits for; they extend the wait
-                deadline = now + RETURNING
-                if awaited != last_printed:
-                    print(f"Waiting for {'; '.join(awaited)}.", flush=True)
-                last_printed = awaited
-            status = None
+        is_old_run = status is not None and status["boot"] == boot
+        if is_old_run and (awaited := status.get("awaited")):  # hooks that it still waits for
+            deadline = now + RETURNING
+            if awaited != last_printed:
+                print(f"Waiting for {'; '.join(awaited)}.", flush=True)
+            last_printed = awaited
+        new_status = None if is_old_run else status
         if now >= deadline:
-            return status
-        if status is not None and (not ready or _has_finished_starting(status)):
-            return status
+            return new_status
+        if new_status is not None and (not ready or _has_finished_starting(new_status)):
+            return new_status
         time.sleep(POLL)
