@@ -96,26 +96,35 @@ def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
     every one, at least one to a different system, and takes some from others. Then it continues the
     systems from which it takes resources, as after a rename, a split or a merger.
     """
+    # By former system, the resources that it no longer has.
     lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
     by_system = {}
     for name, resources in after.items():
         donors = [
             former for former in lost if lost[former] and not lost[former].isdisjoint(resources)
         ]
-        if name in before:
-            emptied = bool(donors) and lost[name] == set(before[name])
-            passed_on = emptied and any(
-                not lost[name].isdisjoint(listed) for listed in after.values()
-            )
-            donors = donors if passed_on else [name]
-        by_system[name] = donors
+        is_new = name not in before
+        if is_new or (donors and _has_passed_on(before[name], lost[name], after)):
+            by_system[name] = donors
+        else:
+            by_system[name] = [name]
     return by_system
+
+
+def _has_passed_on(had: tuple[str, ...], lost: set[str], after: Resources) -> bool:
+    """Return whether a system has lost all that it had, and some of it to a different system."""
+    if lost != set(had):
+        return False
+    return any(not lost.isdisjoint(resources) for resources in after.values())
 
 
 def sources(
     before: Resources, after: Resources, among: Collection[str]
 ) -> dict[str, tuple[str, ...]]:
-    """Return, for each system after a change, those of `among` that listed its new resources."""
+    """Return, for each system after a change, the systems in `among` that had what it has gained.
+
+    Unlike in `origins`, one gained resource is enough, and its former system may still have it.
+    """
     by_system = {}
     for name, resources in after.items():
         gained = set(resources).difference(before.get(name, ()))

@@ -2,6 +2,9 @@
 
 `flip.config.build` creates these values, and all other packages read them. A `Config` has servers
 and systems; a system has data points, which are the units of failover.
+
+"Fence" has two unrelated meanings. `System.fence` and `Config.fenced_leases` concern the watchdog
+device that resets a host. `System.fenced` is the barrier that delays a lease after a change.
 """
 
 from __future__ import annotations
@@ -24,11 +27,11 @@ Program = str | tuple[str, ...]
 
 
 class ManualFailback(NamedTuple):
-    """The end of a node's wait for failback in one system, which `flip move` has committed.
+    """A record that `flip move` has ended a recovered node's wait to get a system back.
 
-    :ivar incarnation: that of the node then, so that this does not end the wait after a later
-        absence.
-    :ivar revision: the number of the revision that has committed it.
+    :ivar incarnation: the node's incarnation at the time of the move. The record applies only to
+        that incarnation, so the node waits again after a later absence.
+    :ivar revision: the revision that has committed the move.
     """
 
     system: str
@@ -191,12 +194,15 @@ class Check:
 
     @property
     def probe(self) -> Check:
-        """The check without the settings that do not affect what a single probe tests."""
+        """A copy for comparisons: it is equal for two checks that run the same test.
+
+        It is `unscheduled`, with `name`, `timeout` and `role` reset too.
+        """
         return replace(self.unscheduled, name="", timeout=0, role=False)
 
     @property
     def unscheduled(self) -> Check:
-        """The check without the settings that say when it probes, and how its results count."""
+        """A copy for comparisons, with the interval, thresholds, delays and penalties reset."""
         unpolled = replace(self, interval=0, rise=0, fall=0, penalty=0, timeout_penalty=None)
         return replace(unpolled, rise_after=0, fall_after=0, rise_on_start=False)
 
@@ -400,7 +406,10 @@ class System:
 
     @property
     def started_parts(self) -> tuple[str, ...]:
-        """The names that messages give to what an acquisition starts; empty without units."""
+        """What an acquisition starts, for messages: ("nginx.service", "a VIP").
+
+        It is empty for a system without units.
+        """
         return (*self.units, "a VIP") if self.units and self.provider else self.units
 
     @property
@@ -437,6 +446,7 @@ class System:
 
     def fall_after(self, interface: str) -> float:
         """Return the longest time for which a link check lets an interface be down."""
+        # Other kinds of check have a `fall_after` of 0, so their targets do not matter.
         return max(
             (check.fall_after for check in self.checks if check.target == interface), default=0.0
         )

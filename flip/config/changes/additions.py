@@ -89,7 +89,8 @@ _SERVICES = AcceptedSettings(
     forms=_RESTARTS.forms | Form.VERIFY_CHECKS | Form.HOOKS_BESIDE_PROVIDER | Form.NO_LABEL,
     notify_entry=NOTIFY_ENTRY | {"user"},
 )
-# What the latest generation accepts. When it is released, it moves into `RELEASES`.
+# What the latest generation accepts. The functions below need only the earlier ones.
+# Add new settings to it. When it is released, it moves into `RELEASES`.
 CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
@@ -104,7 +105,7 @@ class Addition(NamedTuple):
     """A use of something that older nodes do not support.
 
     :ivar what: its name in a sentence. Values are left out, because they may be secret.
-    :ivar since: the first releases that support it.
+    :ivar since: the first releases that support it; `additions` fills this in.
     """
 
     path: JsonPath
@@ -124,9 +125,11 @@ def additions(file: Section) -> list[Addition]:
     """Return what older nodes do not support in a valid file; each kind once per system."""
     by_key: dict[object, Addition] = {}
     parts = PartialDocument(file)
+    # The newest release comes first, so the first one that lacks something is the last that did.
     for generation, release in RELEASES.items():
         for addition in _unsupported(parts, release):
-            by_key.setdefault(addition.key, addition._replace(since=Generation(generation + 1)))
+            next_generation = Generation(generation + 1)
+            by_key.setdefault(addition.key, addition._replace(since=next_generation))
     return [*by_key.values()]
 
 
@@ -139,7 +142,7 @@ def introduced(before: Section, after: Section) -> list[Addition]:
 def _unsupported(parts: PartialDocument, release: AcceptedSettings) -> Iterator[Addition]:
     """Yield what a release does not support."""
     for id, server in parts.servers.items():
-        yield from _unknown(("servers", id), server, release.server)
+        yield from _unknown_names(("servers", id), server, release.server)
     for name in parts.systems:
         yield from _unsupported_in_system(parts, name, release)
 
@@ -149,21 +152,21 @@ def _unsupported_in_system(
 ) -> Iterator[Addition]:
     system = parts.systems[name]
     path: JsonPath = ("cluster", "system", name)
-    yield from _unknown(path, system, release.system)
+    yield from _unknown_names(path, system, release.system)
     if Form.ARGUMENT_LISTS not in release.forms:
         yield from _argument_lists(path, system, PROGRAMS)
-    yield from _checks((*path, "check"), system.get("check", {}), release)
+    yield from _unsupported_in_checks((*path, "check"), system.get("check", {}), release)
     for at, written in enumerate(system["data"]):
         if isinstance(written, dict):
-            yield from _unknown((*path, "data", at), written, POINT)
+            yield from _unknown_names((*path, "data", at), written, POINT)
     for at, entry in enumerate(system.get("keepalived_notify", ())):
-        yield from _unknown((*path, "keepalived_notify", at), entry, release.notify_entry)
+        yield from _unknown_names((*path, "keepalived_notify", at), entry, release.notify_entry)
     if isinstance(system.get("verify"), dict):
-        yield from _verify_check((*path, "verify"), system["verify"], release)
+        yield from _unsupported_in_verify((*path, "verify"), system["verify"], release)
     if "provider" in system:
         if Form.HOOKS_BESIDE_PROVIDER not in release.forms:
             yield from _hooks_beside_provider(path, system)
-        yield from _addresses(parts, name, release)
+        yield from _unsupported_in_provider(parts, name, release)
 
 
 def _hooks_beside_provider(path: JsonPath, system: Section) -> Iterator[Addition]:
@@ -172,38 +175,42 @@ def _hooks_beside_provider(path: JsonPath, system: Section) -> Iterator[Addition
             yield Addition((*path, hook), "this setting beside a provider")
 
 
-def _verify_check(path: JsonPath, given: Section, release: AcceptedSettings) -> Iterator[Addition]:
+def _unsupported_in_verify(
+    path: JsonPath, given: Section, release: AcceptedSettings
+) -> Iterator[Addition]:
     if Form.VERIFY_CHECKS in release.forms:
-        yield from _checks(path, given, release)
+        yield from _unsupported_in_checks(path, given, release)
     else:
         yield Addition(path, "a check here")
 
 
-def _checks(
+def _unsupported_in_checks(
     path: JsonPath, given: Section | list[Section], release: AcceptedSettings
 ) -> Iterator[Addition]:
     if not isinstance(given, list):
-        yield from _unknown(path, given, release.check)
+        yield from _unknown_names(path, given, release.check)
         if Form.ARGUMENT_LISTS not in release.forms:
             yield from _argument_lists(path, given, ("run",))
     elif Form.CHECK_LISTS in release.forms:
         for at, check in enumerate(given):
-            yield from _checks((*path, at), check, release)
+            yield from _unsupported_in_checks((*path, at), check, release)
     else:
         yield Addition(path, "a list of checks")
 
 
-def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> Iterator[Addition]:
+def _unsupported_in_provider(
+    parts: PartialDocument, name: str, release: AcceptedSettings
+) -> Iterator[Addition]:
     """Yield what a release does not support in the address provider's settings of a system."""
     path: JsonPath = ("cluster", "system", name)
     system = parts.systems[name]
     config = per_server.merged(parts, name)
-    yield from _unknown_parameters(config, release)
+    yield from _unsupported_in_config(config, release)
     if Form.PER_SERVER_CONFIG in release.forms:
         for id, server in parts.servers.items():
             if name in listed(server):
-                yield from _unknown_parameters(per_server.merged(parts, name, id), release)
-    yield from _own_parameters(path, system, release)
+                yield from _unsupported_in_config(per_server.merged(parts, name, id), release)
+    yield from _unsupported_in_point_configs(path, system, release)
     if Form.OMITTED_INTERFACE not in release.forms:
         for written in system["data"]:
             point_config = written.get("config", {}) if isinstance(written, dict) else {}
@@ -214,7 +221,7 @@ def _addresses(parts: PartialDocument, name: str, release: AcceptedSettings) -> 
             yield Addition((*config.places[setting], at), f'"{words}" here')
 
 
-def _unknown_parameters(
+def _unsupported_in_config(
     config: per_server.MergedConfig, release: AcceptedSettings
 ) -> Iterator[Addition]:
     # An older node would silently ignore these in `cluster.config`.
@@ -225,21 +232,25 @@ def _unknown_parameters(
         yield Addition(config.places["label"], "the value false")
 
 
-def _own_parameters(
+def _unsupported_in_point_configs(
     path: JsonPath, system: Section, release: AcceptedSettings
 ) -> Iterator[Addition]:
     """Yield what a release does not support in the `config` of a system's data points."""
     for at, written in enumerate(system["data"]):
         point_config = written.get("config", {}) if isinstance(written, dict) else {}
-        yield from _unknown((*path, "data", at, "config"), point_config, release.addresses)
+        yield from _unknown_names((*path, "data", at, "config"), point_config, release.addresses)
         if point_config.get("label") is False and Form.NO_LABEL not in release.forms:
             yield Addition((*path, "data", at, "config", "label"), "the value false")
 
 
-def _unknown(path: JsonPath, section: Mapping[str, object], known: Set[str]) -> Iterator[Addition]:
+def _unknown_names(
+    path: JsonPath, section: Mapping[str, object], known: Set[str]
+) -> Iterator[Addition]:
     return (Addition((*path, name)) for name in section if name not in known)
 
 
 def _argument_lists(path: JsonPath, section: Section, names: Iterable[str]) -> Iterator[Addition]:
-    listed = (name for name in names if isinstance(section.get(name), list))
-    return (Addition((*path, name), "an argument list") for name in listed)
+    """Yield an addition for each of the named programs that is written as a list."""
+    for name in names:
+        if isinstance(section.get(name), list):
+            yield Addition((*path, name), "an argument list")

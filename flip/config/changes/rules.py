@@ -3,6 +3,10 @@
 During a rollout, some nodes run the new file and others still run the old one. Any quorum under the
 old configuration must therefore intersect any quorum under the new one, both for failure votes and
 for lease voters.
+
+`obstacles` applies these rules. Two functions describe a change in lines such as "quorum: changed":
+`changes` compares two `Config` objects, whose defaults are filled in, and `differences` compares
+the JSON values of two files.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from flip.config.resources import exclusive_slots
 from flip.config.values import Config, System
 from flip.log import few
 
-# The setting for each field that has a different name.
+# For the fields of `Config` and `System` that are not named after their setting: that setting.
 NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
@@ -29,10 +33,10 @@ LISTED = 5  # maximum number of names in one line
 def obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """Yield the reasons why changing from `before` to `after` requires a full cluster restart."""
     yield from own_obstacles(before, after)
-    yield from _keys(before, after)
+    yield from _key_obstacles(before, after)
     quorums = before.quorum, after.quorum
     # If both sides of a partition can have quorum already, there is no guarantee to preserve.
-    if not before.two_sided and not _intersect(quorums, before.servers, after.servers):
+    if not before.two_sided and not _always_intersect(quorums, before.servers, after.servers):
         yield ValidationIssue(
             ("servers",), _split_message(quorums, before.servers, after.servers, "server")
         )
@@ -46,7 +50,7 @@ def split_voters(before: Config, after: Config) -> Iterator[ValidationIssue]:
         if former is None or not (former.exclusive and system.exclusive):
             continue
         majorities = len(former.voters) // 2 + 1, len(system.voters) // 2 + 1
-        if not _intersect(majorities, former.voters, system.voters):
+        if not _always_intersect(majorities, former.voters, system.voters):
             message = _split_message(majorities, former.voters, system.voters, "voter")
             yield ValidationIssue(("cluster", "system", name, "voters"), message)
 
@@ -76,12 +80,12 @@ def own_obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
 
 
 def counts_otherwise(before: Config, after: Config) -> bool:
-    """Return whether the quorum, the set of servers or the lease voters differ.
+    """Return whether votes are counted differently: the quorum, servers or lease voters differ.
 
     Such a change is safe only once the previous change is active on every node.
     """
-    old = before.quorum, before.servers.keys(), _voters(before)
-    new = after.quorum, after.servers.keys(), _voters(after)
+    old = before.quorum, before.servers.keys(), _voters_by_system(before)
+    new = after.quorum, after.servers.keys(), _voters_by_system(after)
     return old != new
 
 
@@ -92,26 +96,31 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
     """
     # Servers and systems are compared below. A revision's `config_version` is computed.
     skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
-    lines = _settings((), before, after, skipped)
+    lines = _changed_fields((), before, after, skipped)
     lines += _name_changes("servers", before.servers, after.servers)
     for id, server in before.servers.items():
         if id in after.servers and id not in leaving:
-            lines += _settings(("servers", id), server, after.servers[id], {"id"})
+            lines += _changed_fields(("servers", id), server, after.servers[id], {"id"})
     lines += _name_changes("cluster.system", before.systems, after.systems)
     for name in sorted(before.systems.keys() & after.systems.keys()):
-        path = ("cluster", "system", name)
-        old = before.systems[name]
-        new = after.systems[name]
-        lines += _name_changes(
-            place((*path, "data")), dict.fromkeys(old.data), dict.fromkeys(new.data)
-        )
-        hooks = {"alive", "down"} if old.units or new.units else set()  # `units` stands for them
-        # `config` has this node's overrides, so `common_config` is compared in its place.
-        lines += _settings(path, old, new, {"name", "data", "config", "special", *hooks})
-        if _options(old) != _options(new):
-            lines.append(f"{place((*path, 'data'))}: changed")
-        if set(old.data) == set(new.data) and old.data != new.data:
-            lines.append(f"{place((*path, 'data'))}: reordered")
+        lines += _system_changes(name, before.systems[name], after.systems[name])
+    return lines
+
+
+def _system_changes(name: str, old: System, new: System) -> list[str]:
+    """Describe the changes within a system that both configurations have."""
+    path = ("cluster", "system", name)
+    data_place = place((*path, "data"))
+    lines = _name_changes(data_place, dict.fromkeys(old.data), dict.fromkeys(new.data))
+    skipped = {"name", "data", "special"}  # the data points have their own lines
+    skipped.add("config")  # it has this node's overrides; `common_config` is compared instead
+    if old.units or new.units:
+        skipped |= {"alive", "down"}  # they are derived from `units`
+    lines += _changed_fields(path, old, new, skipped)
+    if _point_settings(old) != _point_settings(new):
+        lines.append(f"{data_place}: changed")
+    if set(old.data) == set(new.data) and old.data != new.data:
+        lines.append(f"{data_place}: reordered")
     return lines
 
 
@@ -141,7 +150,7 @@ def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]
     return lines
 
 
-def _keys(before: Config, after: Config) -> Iterator[ValidationIssue]:
+def _key_obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """Yield an error unless each configuration can decrypt what the other encrypts."""
     if before.keys[0] in after.keys and after.keys[0] in before.keys:
         return
@@ -152,7 +161,9 @@ def _keys(before: Config, after: Config) -> Iterator[ValidationIssue]:
     yield ValidationIssue(("key",), message)
 
 
-def _intersect(quorums: tuple[int, int], before: Iterable[str], after: Iterable[str]) -> bool:
+def _always_intersect(
+    quorums: tuple[int, int], before: Iterable[str], after: Iterable[str]
+) -> bool:
     """Return whether old and new quorums of the given sizes always intersect."""
     return sum(quorums) > len({*before, *after})
 
@@ -171,14 +182,14 @@ def _split_message(
     )
 
 
-def _options(system: System) -> dict[str, object]:
+def _point_settings(system: System) -> dict[str, object]:
     """Return what the data points specify themselves, which is the same on every server."""
     return {
         id: (point.members, point.prefer, point.own_config) for id, point in system.special.items()
     }
 
 
-def _voters(config: Config) -> dict[str, tuple[str, ...]]:
+def _voters_by_system(config: Config) -> dict[str, tuple[str, ...]]:
     return {name: system.voters for name, system in config.systems.items() if system.exclusive}
 
 
@@ -196,7 +207,7 @@ def _name_changes(
     return lines
 
 
-def _settings(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
+def _changed_fields(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
     """Describe the fields that differ between two dataclasses, except those that are skipped."""
     names = (
         NAMES.get(field.name, field.name)

@@ -4,7 +4,16 @@ A setting names servers wherever its declaration uses the schema `ID`: as a valu
 list, or as the keys of an object. There is no list of such settings to maintain.
 
 The schema is compiled once into `Restrict` functions. Each takes a JSON value and the remaining
-servers, and returns the value without the other servers, or `_UNSET` or `_OUT_OF_SCOPE`.
+servers, and returns the value without the other servers, or `_UNSET` or `_OUT_OF_SCOPE`. The
+schemas `ID`, `SCOPE` and `VOTERS` are recognized by identity. If only server "a" remains:
+
+    setting                       schema          result
+    "order": ["a", "b"]           list of `ID`    "order": ["a"]
+    "order": ["b"]                list of `ID`    `_UNSET`: the setting is removed
+    "prefer": "b"                 `ID`            `_UNSET`
+    "priority": {"a": 1, "b": 2}  `ID` as keys    "priority": {"a": 1}
+    "servers": ["b"]              `SCOPE`         `_OUT_OF_SCOPE`: its object is removed
+    "voters": ["b"]               `VOTERS`        unchanged
 """
 
 from __future__ import annotations
@@ -30,12 +39,12 @@ def restricted(file: Mapping[str, Any], servers: Container[str]) -> dict[str, An
     removed, and for a `SCOPE`, so is the object that contains it. `VOTERS` stay in that case, and
     make the file invalid: no default could safely replace all of them at once.
     """
-    result: dict[str, Any] = _for_file()(file, servers)
+    result: dict[str, Any] = _file_restrictor()(file, servers)
     return result
 
 
 @cache
-def _for_file() -> Restrict:
+def _file_restrictor() -> Restrict:
     top = schema()
     # These two use `ID` as well, but `restricted` leaves them alone.
     del top["properties"]["id"], top["properties"]["servers"]["propertyNames"]
@@ -65,14 +74,14 @@ def _steps(form: Schema) -> Iterator[Restrict]:
     yield from filter(None, map(_compile, form.get("anyOf", ())))
     # True is the schema that allows any value.
     if for_item := _compile(form.get("items", True)):
-        yield lambda value, servers: _list(form, for_item, value, servers)
+        yield lambda value, servers: _restrict_list(form, for_item, value, servers)
     by_property = {name: _compile(inner) for name, inner in form.get("properties", {}).items()}
     for_others = _compile(form.get("additionalProperties", True))
     if for_others or any(by_property.values()) or form.get("propertyNames") is ID:
-        yield lambda value, servers: _object(form, by_property, for_others, value, servers)
+        yield lambda value, servers: _restrict_object(form, by_property, for_others, value, servers)
 
 
-def _list(form: Schema, for_item: Restrict, value: Any, servers: Container[str]) -> Any:
+def _restrict_list(form: Schema, for_item: Restrict, value: Any, servers: Container[str]) -> Any:
     """Restrict each item of a list. A value of a different form of an "anyOf" is unchanged."""
     if not isinstance(value, list) or not value:
         return value
@@ -82,10 +91,12 @@ def _list(form: Schema, for_item: Restrict, value: Any, servers: Container[str])
         return kept
     if form is SCOPE:
         return _OUT_OF_SCOPE
-    return value if form is VOTERS else _UNSET
+    if form is VOTERS:
+        return value  # no default is safe, so validation must refuse the file
+    return _UNSET
 
 
-def _object(
+def _restrict_object(
     form: Schema,
     by_property: Mapping[str, Restrict | None],
     for_others: Restrict | None,

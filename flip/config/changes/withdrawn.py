@@ -48,22 +48,29 @@ def restored(
     # `wanted` is the old side, because the question is whether its values were given up.
     replacements = _replacements((), old=canonical(wanted), new=canonical(committed))
     for path, edited, current, digests in replacements:
+        # An object with any part that was never given up is a new edit.
         if all(digest in withdrawn for digest in digests):
             yield MergeConflict(path, edited, current, max(withdrawn[digest] for digest in digests))
 
 
 def _replacements(path: JsonPath, old: Any, new: Any) -> Iterator[Replacement]:
+    """Yield the differences at or below a path. Either value may be `ABSENT`."""
     if old is new or (old is not ABSENT and new is not ABSENT and identical(old, new)):
         return
     if is_name_list(path) and isinstance(old, list) and isinstance(new, list):
-        old = by_name(old)
-        new = by_name(new)
-        yield from _reordering(path, old, new)
-    if isinstance(old, dict) and isinstance(new, dict):
-        for name in old | new:
-            yield from _replacements((*path, name), old.get(name, ABSENT), new.get(name, ABSENT))
+        old_items = by_name(old)
+        new_items = by_name(new)
+        yield from _reordering(path, old_items, new_items)
+        yield from _replacements_by_name(path, old_items, new_items)
+    elif isinstance(old, dict) and isinstance(new, dict):
+        yield from _replacements_by_name(path, old, new)
     else:
         yield Replacement(path, old, new, tuple(_digests(path, old)))
+
+
+def _replacements_by_name(path: JsonPath, old: Values, new: Values) -> Iterator[Replacement]:
+    for name in {**old, **new}:
+        yield from _replacements((*path, name), old.get(name, ABSENT), new.get(name, ABSENT))
 
 
 def _reordering(path: JsonPath, old: Values, new: Values) -> Iterator[Replacement]:
@@ -79,11 +86,13 @@ def _digests(path: JsonPath, value: Any) -> Iterator[str]:
     if is_name_list(path) and isinstance(value, list):
         value = by_name(value)
     if isinstance(value, dict):
-        yield _digest(path, {})
+        yield _digest(path, {})  # stands for the existence of the object
         for name, item in value.items():
             yield from _digests((*path, name), item)
+    elif value is ABSENT:
+        yield _digest(path)  # without a value, so that it differs from that of null
     else:
-        yield _digest(path) if value is ABSENT else _digest(path, value)
+        yield _digest(path, value)
 
 
 def _digest(*parts: object) -> str:

@@ -21,7 +21,9 @@ EXCERPT = 100  # maximum characters of a line in an excerpt
 
 # Matches the value of "key" in any notation, as far as that is possible in invalid JSON.
 _SECRET = re.compile(
+    # The name, with any closing quote and separator.
     r"""\bkey\b["'\u2019\u201d]?\s*[:=]?\s*"""
+    # Group 1: a list or a quoted string, closed or not; or else the rest of the line.
     r"""(\[[^\]]*\]?|"(?:[^"\\\n]|\\.)*"?|'[^'\n]*'?|[^\n]*)""",
     re.IGNORECASE,
 )
@@ -48,40 +50,45 @@ _NAMES = 'enclose keys in double quotes: "..."'
 class Position:
     """The context of a JSON syntax error.
 
+    In `{"port": 22x}`, the parser fails at the x. Then `rest` is `x}`, `char` is `x`, `word` is
+    `22x`, `touching` and `before` are `2`, `last` is empty, and `open` is "the { on line 1".
+
     :ivar message: the parser's error message.
-    :ivar rest: the file from the error on; `char` is its first character, empty at end of file.
+    :ivar rest: the file from the error on.
+    :ivar char: the character at the error; empty at the end of the file.
     :ivar word: the word or number around the error.
-    :ivar touching: the preceding character; `before` is the last one that is not whitespace.
+    :ivar touching: the character directly before the error.
+    :ivar before: the last character before the error that is not whitespace.
     :ivar begins_line: whether only whitespace precedes the error on its line.
     :ivar last: the string literal that ends at the error or contains it, if any.
     """
 
     def __init__(self, plain: str, position: int, message: str) -> None:
-        before = plain[:position]
+        preceding_text = plain[:position]
         self.message = message
         self.rest = plain[position:]
         self.char = self.rest[:1]
-        self.touching = before[-1:]
-        self.before = before.rstrip()[-1:]
-        self.word = _word_at(before, self.rest)
-        line = before[before.rfind("\n") + 1 :]
+        self.touching = preceding_text[-1:]
+        self.before = preceding_text.rstrip()[-1:]
+        self.word = _word_at(preceding_text, self.rest)
+        line = preceding_text[preceding_text.rfind("\n") + 1 :]
         self.begins_line = not line.strip()
         self.last = _last_text(line)
-        self._before = before
+        self._preceding_text = preceding_text
 
     @property
     def open(self) -> str:
         """A description of the innermost unclosed bracket and its line; empty if there is none."""
         brackets: list[int] = []
-        for match in _BRACKET.finditer(self._before):
+        for match in _BRACKET.finditer(self._preceding_text):
             if match[1] in ("[", "{"):
                 brackets.append(match.start(1))
             elif match[1] and brackets:
                 brackets.pop()
         if not brackets:
             return ""
-        line = self._before.count("\n", 0, brackets[-1]) + 1
-        return f"the {self._before[brackets[-1]]} on line {line}"
+        line = self._preceding_text.count("\n", 0, brackets[-1]) + 1
+        return f"the {self._preceding_text[brackets[-1]]} on line {line}"
 
 
 def problem(text: str, plain: str, error: JSONDecodeError) -> Problem:
@@ -115,49 +122,56 @@ def _language(plain: str, position: int) -> str:
     return 'flip reads JSON, which begins with "{"' if plain.lstrip()[:1].isalnum() else ""
 
 
-def _cause(place: Position) -> str:
-    return next((cause for rule in RULES for cause in rule(place)), "")
+def _cause(error: Position) -> str:
+    return next((cause for rule in RULES for cause in rule(error)), "")
 
 
-def _quote_within(place: Position) -> Iterator[str]:
+def _quote_within(error: Position) -> Iterator[str]:
     """Detect a typographic quote that was meant to close a string."""
-    # Such a string runs on to the end of the line, or to the opening quote of the next string.
-    ended_by_next = place.touching == '"' and place.char.isalnum()
-    is_unclosed = not place.last.endswith('"')
-    text = place.last if ended_by_next or is_unclosed else ""
-    if place.message.startswith("unterminated"):
-        text = place.rest.partition("\n")[0]
-    for char in filter(_is_quote, text[:_BEGINNING]):
-        yield f'a string here contains {_code(char)}, which does not close it; write "'
+    for char in _overrunning_string(error)[:_BEGINNING]:
+        if _is_quote(char):
+            yield f'a string here contains {_code(char)}, which does not close it; write "'
 
 
-def _end(place: Position) -> Iterator[str]:
+def _overrunning_string(error: Position) -> str:
+    """Return the string at the error if it seems to lack its closing quote, and otherwise "".
+
+    Such a string runs on to the end of the line, or to the opening quote of the next string.
+    """
+    if error.message.startswith("unterminated"):  # the error is at its opening quote
+        return error.rest.partition("\n")[0]
+    ended_by_next = error.touching == '"' and error.char.isalnum()
+    is_unclosed = not error.last.endswith('"')
+    return error.last if ended_by_next or is_unclosed else ""
+
+
+def _end(error: Position) -> Iterator[str]:
     """Detect a file or a string that ends too early."""
-    if not place.rest.strip():
-        yield f"the file ends here, and {place.open or 'a bracket'} is not closed"
-    elif place.message.startswith("unterminated"):
+    if not error.rest.strip():
+        yield f"the file ends here, and {error.open or 'a bracket'} is not closed"
+    elif error.message.startswith("unterminated"):
         yield "this string is not terminated; is the closing quote missing?"
 
 
-def _within_text(place: Position) -> Iterator[str]:
+def _within_text(error: Position) -> Iterator[str]:
     """Detect a character that must be escaped in a string."""
-    if place.char == "\n":
+    if error.char == "\n":
         yield "a string cannot span lines; is the closing quote missing?"
-    elif place.message.startswith("invalid \\"):
+    elif error.message.startswith("invalid \\"):
         yield r"write a backslash in a string as \\"
-    elif place.char == "\t":
+    elif error.char == "\t":
         yield r"write a tab in a string as \t"
 
 
-def _unexpected_character(place: Position) -> Iterator[str]:
-    if place.char == "\0":
+def _unexpected_character(error: Position) -> Iterator[str]:
+    if error.char == "\0":
         yield "NUL bytes, probably after a crash or a full disk; restore the file"
-    elif unicodedata.category(place.char) in ("Cc", "Cf"):
-        yield f"{_code(place.char)} is invisible; remove it"
-    elif not place.char.isascii():
-        ascii_form = _ascii_form(place.char)
+    elif unicodedata.category(error.char) in ("Cc", "Cf"):
+        yield f"{_code(error.char)} is invisible; remove it"
+    elif not error.char.isascii():
+        ascii_form = _ascii_form(error.char)
         if ascii_form:
-            yield f"{_code(place.char)} only looks like {ascii_form}; use the ASCII character"
+            yield f"{_code(error.char)} only looks like {ascii_form}; use the ASCII character"
 
 
 def _is_quote(char: str) -> bool:
@@ -177,84 +191,84 @@ def _ascii_form(char: str) -> str:
     return normal if normal.isascii() else ""
 
 
-def _left_over(place: Position) -> Iterator[str]:
+def _left_over(error: Position) -> Iterator[str]:
     """Detect merge conflict markers, template placeholders and HTML entities."""
-    braces = place.touching + place.char
-    if re.match(r"<{7}|={7}|>{7}", place.rest):
+    braces = error.touching + error.char
+    if re.match(r"<{7}|={7}|>{7}", error.rest):
         yield "a git merge conflict marker; resolve the conflict"
-    elif re.match(r"\$\W?\w|%\w+%|<\w", place.rest) or braces in ("{{", "{%"):
+    elif re.match(r"\$\W?\w|%\w+%|<\w", error.rest) or braces in ("{{", "{%"):
         yield "an unexpanded placeholder"
-    elif place.char == "&":
+    elif error.char == "&":
         yield "probably an HTML entity; copy from the rendered page, not from its source"
 
 
-def _other_notation(place: Position) -> Iterator[str]:
+def _other_notation(error: Position) -> Iterator[str]:
     """Detect comments, quotes and separators of other languages."""
-    if place.rest.startswith("/*"):
+    if error.rest.startswith("/*"):
         yield "this comment is not terminated; */ is missing"
-    elif place.rest.startswith(("--", "<!--", "!")) or (place.char == ";" and place.begins_line):
+    elif error.rest.startswith(("--", "<!--", "!")) or (error.char == ";" and error.begins_line):
         yield "comments begin with // or #"
-    elif place.rest.startswith("```"):
+    elif error.rest.startswith("```"):
         yield "remove the lines with ```"
-    elif place.char in ("'", "`"):
+    elif error.char in ("'", "`"):
         yield 'JSON uses double quotes: "..."'
-    elif place.char == ";":
+    elif error.char == ";":
         yield "write a comma"
-    elif place.char == "=":
+    elif error.char == "=":
         yield "write a colon"
 
 
-def _comma(place: Position) -> Iterator[str]:
-    if place.char in (",", "]", "}") and place.before == ":":
+def _comma(error: Position) -> Iterator[str]:
+    if error.char in (",", "]", "}") and error.before == ":":
         yield "a value is missing before it"
-    elif place.char == ",":
+    elif error.char == ",":
         yield "an extra comma; remove it"
 
 
-def _number(place: Position) -> Iterator[str]:
+def _number(error: Position) -> Iterator[str]:
     """Detect a number in a notation that JSON does not allow."""
-    if not re.match(r"[+-]?\.?\d", place.word) or _NUMBER.fullmatch(place.word):
+    if not re.match(r"[+-]?\.?\d", error.word) or _NUMBER.fullmatch(error.word):
         return
     try:
-        number = float(int(place.word, 0) if place.word[:2] in ("0x", "0o", "0b") else place.word)
+        number = float(int(error.word, 0) if error.word[:2] in ("0x", "0o", "0b") else error.word)
     except ValueError:
         yield 'enclose strings in double quotes: "..."'
     else:
         yield f"write this number as {json.dumps(int(number) if number % 1 == 0 else number)}"
 
 
-def _word(place: Position) -> Iterator[str]:
+def _word(error: Position) -> Iterator[str]:
     """Detect a word without quotes."""
-    if place.word in ("true", "false", "null") or not re.match(r"[^\W\d]|[-/.]", place.word):
+    if error.word in ("true", "false", "null") or not re.match(r"[^\W\d]|[-/.]", error.word):
         return
-    if place.touching == '"' and place.last:
+    if error.touching == '"' and error.last:
         yield r"is a quote missing before it? Write a quote inside a string as \""
-    elif place.message.startswith("expecting property"):
+    elif error.message.startswith("expecting property"):
         yield _NAMES
-    elif place.word.lower() in _JSON_WORDS:
-        yield f"write {_JSON_WORDS[place.word.lower()]}"
+    elif error.word.lower() in _JSON_WORDS:
+        yield f"write {_JSON_WORDS[error.word.lower()]}"
     else:
         yield 'enclose strings in double quotes: "..."'
 
 
-def _between(place: Position) -> Iterator[str]:
+def _between(error: Position) -> Iterator[str]:
     """Detect a missing or misplaced bracket or separator."""
-    if place.message.startswith("extra data"):
-        if place.char == ":":
+    if error.message.startswith("extra data"):
+        if error.char == ":":
             yield "enclose the whole configuration in { and }"
         else:
             yield "the configuration ends before this point; is there an extra closing bracket?"
-    elif place.char in ("]", "}") and place.open:
-        yield f"{place.open} must be closed first"
-    elif place.char == ":" and place.open.startswith("the ["):
+    elif error.char in ("]", "}") and error.open:
+        yield f"{error.open} must be closed first"
+    elif error.char == ":" and error.open.startswith("the ["):
         yield "keys belong in objects, {...}, not in lists, [...]"
-    elif place.char not in '"[{' and not place.char.isalnum():
-        yield f"{place.char} is not allowed here"
-    elif place.message.startswith("expecting ','"):
+    elif error.char not in '"[{' and not error.char.isalnum():
+        yield f"{error.char} is not allowed here"
+    elif error.message.startswith("expecting ','"):
         yield "a comma is missing before it"
-    elif place.message.startswith("expecting ':'"):
+    elif error.message.startswith("expecting ':'"):
         yield "a colon is missing before it"
-    elif place.message.startswith("expecting property"):
+    elif error.message.startswith("expecting property"):
         yield _NAMES
 
 
@@ -284,6 +298,7 @@ def _last_text(line: str) -> str:
 
 
 def _word_at(before: str, rest: str) -> str:
+    """Return the word that spans the end of `before` and the beginning of `rest`."""
     begun = re.split(r"[^\w.+-]", before[-EXCERPT:])[-1]
     return begun + re.split(r"[^\w.+:/%-]", rest[:EXCERPT])[0].rstrip(":")
 

@@ -55,6 +55,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
     count = value_of(ANNOUNCE, announce, "count")
     interval = value_of(ANNOUNCE, announce, "interval")
     repeat = value_of(ANNOUNCE, announce, "repeat")
+    # Each pause is `PAUSES` times the previous one. By default, they are 1 s and 4 s.
     pauses = (interval / 1000 * PAUSES**power for power in range(int(count) - 1))
     return Addressing(
         kernel_lease=int(config.get("kernel_lease", 0)) // WHOLE_SECOND,
@@ -70,7 +71,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's provider settings, and missing hooks."""
-    yield from _server_settings(parts)
+    yield from _override_faults(parts)
     yield from virtual_mac_faults(parts)
     for name, system in parts.systems.items():
         path: JsonPath = ("cluster", "system", name)
@@ -98,26 +99,37 @@ def _missing_hooks(
             yield ValidationIssue((*path, event), message)
 
 
-def _server_settings(parts: PartialDocument) -> Iterator[ValidationIssue]:
+def _override_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in the names that servers override for systems with the provider."""
-    known = [setting.name for setting in CONFIG]
     for id, server in parts.servers.items():
         names = [name for name in listed(server) if "provider" in parts.systems.get(name, {})]
         for name in names:
-            layers = per_server.overrides(parts, name, id)
-            for path, layer in layers:
-                for key in filter(layer.__contains__, UNIFORM):
-                    message = "must be the same on all servers; set it in the system's config"
-                    yield ValidationIssue((*path, key), message)
-            path, layer = layers[-1]  # `system_config`, which applies only to this system
-            yield from _unknown_settings(layer, path, CONFIG)
-        # Other names are parameters for programs, but a misspelled interface must not go unnoticed.
+            for_all_systems, for_this_system = per_server.overrides(parts, name, id)
+            yield from _uniform_overrides(*for_all_systems)
+            yield from _uniform_overrides(*for_this_system)
+            path, system_config = for_this_system
+            yield from _unknown_settings(system_config, path, CONFIG)
         all_have_provider = bool(names) and names == listed(server)
         if all_have_provider:
-            misspelled = [
-                key for key in server.get("config", ()) if closest(key, known, similarity=0.8)
-            ]
-            yield from _unknown_settings(misspelled, ("servers", id, "config"), CONFIG)
+            yield from _misspelled_overrides(("servers", id, "config"), server.get("config", {}))
+
+
+def _uniform_overrides(path: JsonPath, overrides: Section) -> Iterator[ValidationIssue]:
+    """Yield an error for each override of a setting that must be the same on all servers."""
+    for key in UNIFORM:
+        if key in overrides:
+            message = "must be the same on all servers; set it in the system's config"
+            yield ValidationIssue((*path, key), message)
+
+
+def _misspelled_overrides(path: JsonPath, overrides: Section) -> Iterator[ValidationIssue]:
+    """Yield an error for each unknown name that resembles a setting of the provider.
+
+    Other unknown names are allowed, because they may be parameters for programs.
+    """
+    known = [setting.name for setting in CONFIG]
+    similar = [key for key in overrides if closest(key, known, similarity=0.8)]
+    yield from _unknown_settings(similar, path, CONFIG)
 
 
 def _system_faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterator[ValidationIssue]:
@@ -125,7 +137,7 @@ def _system_faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterato
     system = parts.systems[name]
     # Hooks may run a service beside the provider, but `ip_up` would add the same addresses.
     allows_hooks = has_service(system) and system.get("alive") != "ip_up"
-    for setting in NEEDLESS:
+    for setting in NEEDLESS:  # the hooks and their limits
         if setting in system and not allows_hooks:
             message = 'not allowed with "provider", which replaces the hooks; remove it'
             yield ValidationIssue((*path, setting), message)
@@ -135,9 +147,14 @@ def _system_faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterato
         for fault in _config_faults(system, config, places, path):
             if fault not in reported:
                 reported.add(fault)
-                needs_no_prefix = id is None or fault.path[0] == "servers"
-                message = f"with the overrides of server {shown(id)}: {fault.message}"
-                yield fault if needs_no_prefix else ValidationIssue(fault.path, message)
+                yield _naming_server(fault, id)
+
+
+def _naming_server(fault: ValidationIssue, id: str | None) -> ValidationIssue:
+    """Name the server whose overrides cause an error, if any, unless the error's path does."""
+    if id is None or fault.path[0] == "servers":
+        return fault
+    return ValidationIssue(fault.path, f"with the overrides of server {shown(id)}: {fault.message}")
 
 
 def _config_faults(
@@ -148,7 +165,7 @@ def _config_faults(
     if not wrong:
         yield from _lease_faults(system, config, path)
         yield from routes.faults(system, config, places)
-    yield from _data_faults(system, config, places, path)
+    yield from _data_faults(system, config, path)
 
 
 def _unknown_settings(
@@ -170,7 +187,7 @@ def _invalid_values(
         path = places[setting.name]
         if setting.name == "announce" and isinstance(value, Mapping):
             yield from _unknown_settings(value, path, ANNOUNCE)
-            yield from _invalid_values(value, _under(path, value), ANNOUNCE)
+            yield from _invalid_values(value, _paths_under(path, value), ANNOUNCE)
         else:
             expected = setting.schema["description"]
             yield ValidationIssue(path, f"expected {expected}, not {shown(value)}")
@@ -199,26 +216,25 @@ def _lease_faults(system: Section, config: Section, path: JsonPath) -> Iterator[
             yield ValidationIssue(where, message)
 
 
-def _data_faults(
-    system: Section, config: Section, places: Mapping[str, JsonPath], path: JsonPath
-) -> Iterator[ValidationIssue]:
+def _data_faults(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
     """Yield the errors in the data points: in their own `config`, and in their VIPs."""
     first_paths: dict[bytes, JsonPath] = {}
-    overridable = {setting.name for setting in OWN}
+    overridable = {setting.name for setting in OWN}  # by a data point
     for at, written in written_points(system):
-        if isinstance(written, str) and at > 0:
-            # It has only the shared config, which is checked with the first data point.
+        # The label in the system's `config` is checked only once, with the first data point.
+        is_first = at == 0
+        if isinstance(written, str) and not is_first:  # a string has no `config` of its own
             yield from _vip_faults(written, config, (*path, "data", at), first_paths)
             continue
         point_config = written.get("config", {}) if isinstance(written, Mapping) else {}
         here = (*path, "data", at, "config")
         yield from _misplaced_in_point(point_config, here)
         overrides = {key: point_config[key] for key in point_config if key in overridable}
-        issues = [*_invalid_values(overrides, _under(here, overridable))]
+        issues = [*_invalid_values(overrides, _paths_under(here, overridable))]
         yield from issues
         merged = {**config, **point_config}
         affects_label = not point_config.keys().isdisjoint(("label", "interface", "virtual_mac"))
-        if not issues and (at == 0 or affects_label):
+        if not issues and (is_first or affects_label):
             yield from _label_faults(merged, here if point_config else (*path, "config"))
         for where, member in members_at(written):
             yield from _vip_faults(member, merged, (*path, "data", at, *where), first_paths)
@@ -233,7 +249,7 @@ def _misplaced_in_point(point_config: Section, path: JsonPath) -> Iterator[Valid
     yield from _unknown_settings(point_config, path, CONFIG)
 
 
-def _under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
+def _paths_under(path: JsonPath, names: Iterable[str]) -> dict[str, JsonPath]:
     return {name: (*path, name) for name in names}
 
 
@@ -274,14 +290,14 @@ def _vip_faults(
     if never_of_one(address.packed):
         yield ValidationIssue(path, f"{shown(text)} {never_of_one(address.packed)}")
         return
-    yield from _prefix_length(text, address, config, path)
+    yield from _prefix_faults(text, address, config, path)
     before = first_paths.setdefault(address.packed, path)
     if before is not path:
         advice = "; use a separate system for each link" if address.is_link_local else ""
         yield ValidationIssue(path, f"{shown(text)} is already listed at {place(before)}{advice}")
 
 
-def _prefix_length(
+def _prefix_faults(
     text: str, address: HostAddress, config: Section, path: JsonPath
 ) -> Iterator[ValidationIssue]:
     prefix = config.get("prefix")

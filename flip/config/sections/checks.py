@@ -1,5 +1,9 @@
 """Declarations, validation and parsing of the health check and failback settings.
 
+A *check* is an object with the settings in `CHECK`. A system's `check` has one or a list of them,
+and decides whether a node may serve. Its `verify` tests a data point on its owner, and is either a
+program or one check.
+
 `faults` runs on a `PartialDocument`, from which invalid values have been removed. It skips a rule
 whose input is in `parts.lost`, so that one mistake is reported only once.
 """
@@ -40,15 +44,8 @@ TIMING = ("interval", "timeout", "rise", "fall")
 DELAYS = ("rise_after", "fall_after")  # the timing of a link check
 PENALTIES = ("penalty", "timeout_penalty")
 TLS = ("server_name", "ca_file", "verify")
-HEALTH_ONLY = (
-    "user",
-    "link",
-    "name",
-    *PENALTIES,
-    "rise",
-    "rise_on_start",
-    "role",
-)  # not in `verify`
+# The settings of a health check that a `verify` check cannot have.
+HEALTH_ONLY = ("user", "link", "name", *PENALTIES, "rise", "rise_on_start", "role")
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
 PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
@@ -291,13 +288,13 @@ def check(system: Section) -> Check | tuple[Check, ...] | None:
     given = system.get("check")
     if given is None:
         return None
-    return tuple(map(_check, given)) if isinstance(given, list) else _check(given)
+    return tuple(map(_parse_check, given)) if isinstance(given, list) else _parse_check(given)
 
 
 def verify_check(system: Section) -> Check | None:
     """Return a validated system's `verify` if it has the form of a check."""
     given = system.get("verify")
-    return _check({**given, "name": VERIFY_NAME}) if isinstance(given, dict) else None
+    return _parse_check({**given, "name": VERIFY_NAME}) if isinstance(given, dict) else None
 
 
 def check_interval(system: Section) -> float:
@@ -309,7 +306,7 @@ def check_interval(system: Section) -> float:
     return float(system.get("check_interval", default))
 
 
-def _check(given: Section) -> Check:
+def _parse_check(given: Section) -> Check:
     value = partial(value_of, CHECK, given)
     kind = next(kind for kind in KINDS if kind in given)
     expect = given.get("expect", "")
@@ -365,21 +362,29 @@ def host_and_port(text: str) -> tuple[str, int]:
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield the errors in each system's `check`, `verify` and `check_interval` settings."""
     yield from _role_faults(parts)
-    room = PENALTY_ROOM
+    overflowing_system = _first_without_penalty_room(parts)
     for name, system in parts.systems.items():
         path = ("cluster", "system", name)
         given = system.get("check")
         if isinstance(given, list):
             yield from _list_faults(parts, (*path, "check"), given)
         elif given is not None and (*path, "check") not in parts.lost:
-            yield from _faults(parts, (*path, "check"), given)
-        if _has_penalty(given):
-            room_before = room
-            room -= penalty_size(name)
-            if room < 0 <= room_before:  # only the first system that does not fit
-                message = "too many systems have penalties; shorten their names, or merge systems"
-                yield ValidationIssue((*path, "check"), message)
+            yield from _single_check_faults(parts, (*path, "check"), given)
+        if name == overflowing_system:
+            message = "too many systems have penalties; shorten their names, or merge systems"
+            yield ValidationIssue((*path, "check"), message)
         yield from _verification_faults(parts, path, system)
+
+
+def _first_without_penalty_room(parts: PartialDocument) -> str | None:
+    """Return the first system whose penalty no longer fits in the gossiped record, if any."""
+    size = 0
+    for name, system in parts.systems.items():
+        if _has_penalty(system.get("check")):
+            size += penalty_size(name)
+            if size > PENALTY_ROOM:
+                return name
+    return None
 
 
 def _has_penalty(given: Section | list[Section] | None) -> bool:
@@ -392,7 +397,7 @@ def _verification_faults(
 ) -> Iterator[ValidationIssue]:
     """Yield the errors in a system's `verify` and `check_interval`."""
     if isinstance(system.get("verify"), dict):
-        yield from _verify_faults(parts, (*path, "verify"), system)
+        yield from _verify_check_faults(parts, (*path, "verify"), system)
     elif "verify" in system and "provider" in system and not has_service(system):
         message = 'not allowed with "provider", which verifies its own addresses; remove it'
         yield ValidationIssue((*path, "verify"), message)
@@ -402,12 +407,12 @@ def _verification_faults(
         yield ValidationIssue((*path, "check_interval"), message)
 
 
-def _verify_faults(
+def _verify_check_faults(
     parts: PartialDocument, path: JsonPath, system: Section
 ) -> Iterator[ValidationIssue]:
     """Yield the errors in a `verify` that has the form of a check."""
     given = system["verify"]
-    yield from _faults(parts, path, given, (kind for kind in KINDS if kind != "link"))
+    yield from _single_check_faults(parts, path, given, (kind for kind in KINDS if kind != "link"))
     for name in filter(given.__contains__, HEALTH_ONLY):
         message = 'allowed only in a health check; remove it, or use "check"'
         yield ValidationIssue((*path, name), message)
@@ -422,7 +427,7 @@ def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for name, system in parts.systems.items():
         path = ("cluster", "system", name, "check")
         given = system.get("check", {})
-        checks = _placed(parts, path, given) if isinstance(given, list) else [(given, path)]
+        checks = _with_paths(parts, path, given) if isinstance(given, list) else [(given, path)]
         places = [(*here, "role") for section, here in checks if section.get("role")]
         if not places:
             continue
@@ -439,7 +444,7 @@ def _role_faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield ValidationIssue(places[0], message)
 
 
-def _placed(
+def _with_paths(
     parts: PartialDocument, path: JsonPath, checks: list[Section]
 ) -> Iterator[tuple[Section, JsonPath]]:
     """Pair the checks of a list with their places, which count those that were invalid."""
@@ -452,8 +457,8 @@ def _list_faults(
 ) -> Iterator[ValidationIssue]:
     """Yield the errors in a list of checks, each of which needs a unique name."""
     first: dict[str, JsonPath] = {}
-    for given, here in _placed(parts, path, checks):
-        yield from _faults(parts, here, given)
+    for given, here in _with_paths(parts, path, checks):
+        yield from _single_check_faults(parts, here, given)
         name = given.get("name")
         if name is None and (*here, "name") not in parts.lost:
             yield ValidationIssue((*here, "name"), "missing; each check in a list needs a name")
@@ -462,7 +467,7 @@ def _list_faults(
             yield ValidationIssue((*here, "name"), message)
 
 
-def _faults(
+def _single_check_faults(
     parts: PartialDocument, path: JsonPath, given: Section, offered: Iterable[str] = KINDS
 ) -> Iterator[ValidationIssue]:
     """Yield the errors in one check; `offered` are the check types that a message suggests."""
@@ -472,8 +477,8 @@ def _faults(
         found = " and ".join(kinds) or "none"
         yield ValidationIssue(path, f"expected exactly one of {', '.join(offered)}; found {found}")
     if len(kinds) == 1:
-        yield from _answer(path, given, kinds[0])
-        yield from _inapplicable(path, given, kinds[0])
+        yield from _send_and_expect_faults(path, given, kinds[0])
+        yield from _inapplicable_faults(path, given, kinds[0])
         if problem := standby.problem(given, kinds[0], WELL):
             yield ValidationIssue((*path, "standby"), problem)
     if "tcp" in given:
@@ -482,12 +487,12 @@ def _faults(
             message = f"expected a port from 1 to {PORTS}, not {shown(given['tcp'])}"
             yield ValidationIssue((*path, "tcp"), message)
     if "http" in given:
-        reason = _unusable(given["http"])
+        reason = _url_problem(given["http"])
         if reason:
             yield ValidationIssue((*path, "http"), reason)
 
 
-def _inapplicable(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
+def _inapplicable_faults(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
     """Yield an error for each setting that would have no effect in this check."""
     reasons = _inapplicable_with_link(given) if kind == "link" else _inapplicable_with_probe(given)
     if kind != "run":
@@ -527,7 +532,7 @@ def _inapplicable_with_probe(given: Section) -> dict[str, str]:
     return reasons
 
 
-def _answer(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
+def _send_and_expect_faults(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIssue]:
     """Yield an error if `send` or `expect` is invalid for the check type."""
     expect = given.get("expect")
     if "send" in given and kind != "tcp":
@@ -546,7 +551,7 @@ def _answer(path: JsonPath, given: Section, kind: str) -> Iterator[ValidationIss
         yield ValidationIssue((*path, "expect"), message)
 
 
-def _unusable(url: str) -> str:
+def _url_problem(url: str) -> str:
     """Return the problem with a URL, if any, without quoting parts that may be secret."""
     try:
         parts = urlsplit(url)

@@ -72,6 +72,27 @@ def shortest_lease(top: Section, system: Section) -> float:
     return max(SHORTEST_EXCLUSIVE_LEASE, ping + WHOLE_SECOND + margin)
 
 
+def _shortest_lease_formula(top: Section, system: Section) -> str:
+    """Spell out `shortest_lease` for a message. Keep the cases of the two functions the same."""
+    ping = ping_timeout(top)
+    hook = hook_timeout(system)
+    if "fence" in system:
+        return (
+            f"with a fence, the larger of {SHORTEST_FENCED_LEASE} and"
+            f" {FENCED_PARTS} x (ping_timeout {ping:g} + {WHOLE_SECOND})"
+        )
+    if "provider" not in system:
+        return f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
+    if has_service(system) and hook + GUARD_DELAY > KERNEL_DELAY:
+        margin = f"hook_timeout {hook:g} + {GUARD_DELAY}"
+    else:
+        margin = f"kernel delay {KERNEL_DELAY}"
+    return (
+        f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
+        f" + kernel rounding {WHOLE_SECOND} + {margin}"
+    )
+
+
 def voters(servers: Sequence[str], system: Section) -> tuple[str, ...]:
     """Return the sorted IDs of an exclusive system's lease voters; by default, all servers."""
     return tuple(sorted(system.get("voters", servers)))
@@ -84,16 +105,16 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         path = ("cluster", "system", name)
         if system.get("exclusive"):
             exclusive.append(name)
-            yield from _faults(parts, path, system)
+            yield from _system_faults(parts, path, system)
         elif (*path, "exclusive") not in parts.lost:
             for setting in OWN:
                 if setting in system:
                     message = 'requires an exclusive system; set "exclusive": true or remove it'
                     yield ValidationIssue((*path, setting), message)
-    yield from _quorum(parts, exclusive)
+    yield from _quorum_faults(parts, exclusive)
 
 
-def _faults(
+def _system_faults(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
     # The schema reports a missing or invalid type, so it passes here.
@@ -105,8 +126,8 @@ def _faults(
     if system.get("on_isolation") == "hold":
         message = "an exclusive system must release when isolated; expected release, not hold"
         yield ValidationIssue((*path, "on_isolation"), message)
-    yield from _voters(parts, path, system)
-    yield from _lease(parts, path, system)
+    yield from _voter_faults(parts, path, system)
+    yield from _lease_faults(parts, path, system)
     for at, id in ids(system):
         size = len(id.encode())
         if size > MAX_DATUM:
@@ -114,7 +135,7 @@ def _faults(
             yield ValidationIssue((*path, "data", at), f"{message}, so that it fits in a packet")
 
 
-def _voters(
+def _voter_faults(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
     servers = parts.servers
@@ -130,34 +151,23 @@ def _voters(
             yield ValidationIssue((*path, "voters", at), message)
 
 
-def _lease(
+def _lease_faults(
     parts: PartialDocument, path: tuple[str, str, str], system: Section
 ) -> Iterator[ValidationIssue]:
-    """Yield an error if a lease is too short. The message spells out `shortest_lease`."""
+    """Yield an error if a lease is too short."""
     timings = ((*path, "hook_timeout"), (*path, "lease"), (*path, "fence"), ("ping_timeout",))
     if any(timing in parts.lost for timing in timings):
         return
-    ping = ping_timeout(parts.top)
-    hook = hook_timeout(system)
     least = shortest_lease(parts.top, system)
     given = lease(parts.top, system)
     if given < least:
-        terms = f"ping_timeout {ping:g} + hook_timeout {hook:g} + {max(hook, GUARD_DELAY):g}"
-        if "fence" in system:
-            terms = f"with a fence, the larger of {SHORTEST_FENCED_LEASE} and"
-            terms += f" {FENCED_PARTS} x (ping_timeout {ping:g} + {WHOLE_SECOND})"
-        elif "provider" in system:
-            terms = f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
-            margin = f"kernel delay {KERNEL_DELAY}"
-            if has_service(system) and hook + GUARD_DELAY > KERNEL_DELAY:
-                margin = f"hook_timeout {hook:g} + {GUARD_DELAY}"
-            terms += f" + kernel rounding {WHOLE_SECOND} + {margin}"
+        formula = _shortest_lease_formula(parts.top, system)
         yield ValidationIssue(
-            (*path, "lease"), f"expected at least {least:g} ({terms}), not {given:g}"
+            (*path, "lease"), f"expected at least {least:g} ({formula}), not {given:g}"
         )
 
 
-def _quorum(parts: PartialDocument, exclusive: list[str]) -> Iterator[ValidationIssue]:
+def _quorum_faults(parts: PartialDocument, exclusive: list[str]) -> Iterator[ValidationIssue]:
     quorum = parts.top.get("quorum")
     count = len(parts.servers)
     if exclusive and quorum is not None and count and 2 * quorum <= count:

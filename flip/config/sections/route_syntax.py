@@ -4,7 +4,11 @@ The result does not depend on the host, so a table name stays a name.
 
 An entry is split into *terms*, each a keyword and its value, and synonyms are replaced by one
 canonical keyword. The functions in `READERS` validate the terms and return them as `Words`. They
-raise ValueError with a message for the user.
+raise ValueError with a message for the user. For the route "default gw 10.0.0.1":
+
+    `_terms`   ("to", "to", "default"), ("gw", "via", "10.0.0.1")
+    `_pairs`   {"to": "default", "via": "10.0.0.1"}
+    `_route`   {"to": "0.0.0.0/0", "via": "10.0.0.1", "table": 254, "metric": 0, "onlink": False}
 """
 
 from __future__ import annotations
@@ -35,9 +39,10 @@ EVERYWHERE = ("default", "default6", "all", "any")
 # The canonical keywords of a route and of a rule.
 ROUTE = ("to", "via", "dev", "src", "table", "metric", ON_LINK, "scope", "mtu", *REJECTS)
 RULE = ("from", "to", "table", "priority", "fwmark", "iif", "oif", *REJECTS)
-# Synonyms, each with its canonical keyword.
+# Synonyms, each with its canonical keyword. `OTHER_WORDS` is the basis of the next two tables.
 OTHER_WORDS = {"gw": "via", "lookup": "table", "pref": "priority", "preference": "priority"}
-# In a route, `pref` is the IPv6 router preference and not the metric.
+# In a route, `pref` is the IPv6 router preference and not the metric. It maps to itself, which is
+# not in `ROUTE`, so that it is refused.
 ROUTE_WORDS = {
     **OTHER_WORDS,
     "pref": "pref",
@@ -54,7 +59,7 @@ FIRST_KEYWORDS = {
     "rules": {"from", "to", "table", "lookup", "priority", "pref", "preference"},
 }
 
-Words = dict[str, Any]
+Words = dict[str, Any]  # the parsed values of an entry, by canonical keyword
 Network = IPv4Network | IPv6Network
 
 # `_NUMBER` parses a number. `_NUMERIC` also matches invalid ones, to tell them from names.
@@ -83,8 +88,9 @@ def newer_syntax(setting: str, text: str) -> str | None:
             return f"{spelled} {value}"
         if word in ("from", "to") and value in EVERYWHERE and value != anywhere:
             return f"{spelled} {value}"
-    selects = any(word in ("from", "to") and value != "all" for _, word, value in terms)
-    return None if selects else "all"  # those nodes require a network in `from` or `to`
+    # Those nodes require a rule to have a network in `from` or `to`. A route always has one here.
+    has_network = any(word in ("from", "to") and value != "all" for _, word, value in terms)
+    return None if has_network else "all"
 
 
 def normal(text: str) -> str | None:
@@ -96,48 +102,49 @@ def normal(text: str) -> str | None:
 
 
 def _route(text: str) -> Words:
-    words = _pairs("routes", text)
-    if "to" not in words:
+    written = _pairs("routes", text)
+    if "to" not in written:
         raise ValueError("the destination is missing; begin with a network or default")
-    hosts: Words = {word: _host(word, words[word]) for word in ("via", "src") if word in words}
-    version = _version(words)
+    hosts: Words = {word: _host(word, written[word]) for word in ("via", "src") if word in written}
+    version = _version(written)
     best_metric = FIRST_METRIC[version]
     route: Words = {
         **hosts,
-        **_interfaces(words, "dev"),
-        "to": str(_network(words, "to", version)),
-        "table": _table(words.get("table", "main")),
-        "metric": _number("metric", words.get("metric", str(best_metric)), least=best_metric),
-        ON_LINK: ON_LINK in words,
+        **_interfaces(written, "dev"),
+        "to": str(_network(written, "to", version)),
+        "table": _table(written.get("table", "main")),
+        "metric": _number("metric", written.get("metric", str(best_metric)), least=best_metric),
+        ON_LINK: ON_LINK in written,
     }
-    if kind := _reject_type(words, "via", "dev", ON_LINK):
+    if kind := _reject_type(written, "via", "dev", ON_LINK):
         route |= {"kind": kind, "dev": None}
-    if "scope" in words:
-        route["scope"] = _scope(words["scope"], hosts.get("via") if version == 4 else None)
-    if "mtu" in words:
-        route["mtu"] = _number("mtu", words["mtu"], LEAST_MTU, LARGEST_MTU)
-        route["mtu_locked"] = LOCK in words
+    if "scope" in written:
+        route["scope"] = _scope(written["scope"], hosts.get("via") if version == 4 else None)
+    if "mtu" in written:
+        route["mtu"] = _number("mtu", written["mtu"], LEAST_MTU, LARGEST_MTU)
+        route["mtu_locked"] = LOCK in written
     return route
 
 
 def _rule(text: str) -> Words:
-    words = _pairs("rules", text)
-    kind = _reject_type(words, "table")
-    if kind is None and "table" not in words:
+    written = _pairs("rules", text)
+    kind = _reject_type(written, "table")
+    if kind is None and "table" not in written:
         raise ValueError("the table is missing; add table NUMBER")
-    if words.keys().isdisjoint(("from", "to", "fwmark", "iif", "oif")):
+    if written.keys().isdisjoint(("from", "to", "fwmark", "iif", "oif")):
         raise ValueError("the rule matches every packet; add from, to, fwmark, iif or oif")
-    version = _version(words)
+    version = _version(written)
     # A rule without either gets "from all", whose network records the IP version.
-    ends = [word for word in ("from", "to") if words.get(word, "all") != "all"] or ["from"]
+    ends = [word for word in ("from", "to") if written.get(word, "all") != "all"] or ["from"]
     rule: Words = {
-        **{word: str(_network(words, word, version)) for word in ends},
-        **_interfaces(words, "iif", "oif"),
-        **({"table": 0, "kind": kind} if kind else {"table": _table(words["table"])}),
-        "priority": _number("priority", words.get("priority", str(PRIORITY)), least=1),
+        **{word: str(_network(written, word, version)) for word in ends},
+        **_interfaces(written, "iif", "oif"),
+        # A rule that discards packets looks up no table.
+        **({"table": 0, "kind": kind} if kind else {"table": _table(written["table"])}),
+        "priority": _number("priority", written.get("priority", str(PRIORITY)), least=1),
     }
-    if "fwmark" in words:
-        rule["fwmark"], rule["fwmask"] = _mark(words["fwmark"])
+    if "fwmark" in written:
+        rule["fwmark"], rule["fwmask"] = _mark(written["fwmark"])
     return rule
 
 
@@ -182,43 +189,43 @@ def _flag(spelled: str) -> tuple[str, str, str]:
 
 def _pairs(setting: str, text: str) -> dict[str, str]:
     """Split an entry into a mapping from canonical keyword to value."""
-    words: dict[str, str] = {}
+    written: dict[str, str] = {}
     for _, word, value in _terms(setting, text):
-        repeats_family = word == "family" and words.get(word) == value  # "inet ... via inet ..."
-        if word in words and not repeats_family:
+        repeats_family = word == "family" and written.get(word) == value  # "inet ... via inet ..."
+        if word in written and not repeats_family:
             raise ValueError(f"{word} is specified twice")
-        words[word] = value
-    return words
+        written[word] = value
+    return written
 
 
-def _version(words: Mapping[str, str]) -> int:
+def _version(written: Mapping[str, str]) -> int:
     """Return the IP version of an entry. As in `ip`, it is 4 if nothing indicates otherwise."""
-    texts = [words[word] for word in ("from", "to", "via", "src") if word in words]
+    texts = [written[word] for word in ("from", "to", "via", "src") if word in written]
     versions = set()
     for text in texts:
         if text == "default6":
             versions.add(6)
         elif normal(text.partition("/")[0]):
             versions.add(6 if ":" in text else 4)
-    if "family" in words:
-        versions.add(FAMILIES[words["family"]])
+    if "family" in written:
+        versions.add(FAMILIES[written["family"]])
     if len(versions) > 1:
         raise ValueError("IPv4 and IPv6 addresses cannot be mixed")
     return max(versions, default=4)
 
 
-def _reject_type(words: Mapping[str, str], *excluded: str) -> str | None:
+def _reject_type(written: Mapping[str, str], *excluded: str) -> str | None:
     """Return the type of an entry that discards packets, and None for one that routes them.
 
     :param excluded: the keywords that such an entry cannot have.
     """
-    kind = words.get("type", "unicast")
+    kind = written.get("type", "unicast")
     if kind not in TYPES:
         raise ValueError(f"unknown type {shown(kind)}{suggestion(kind, TYPES)}")
     if kind not in REJECTS:
         return None
     for word in excluded:
-        if word in words:
+        if word in written:
             raise ValueError(
                 f"{kind} discards packets, so {word} has no effect; remove one of them"
             )
@@ -232,8 +239,8 @@ def _host(word: str, text: str) -> str:
     return ip
 
 
-def _network(words: Mapping[str, str], word: str, version: int) -> Network:
-    text = words.get(word, "all")
+def _network(written: Mapping[str, str], word: str, version: int) -> Network:
+    text = written.get(word, "all")
     if text in EVERYWHERE:
         return ip_network("::/0" if version == 6 else "0.0.0.0/0")
     try:
@@ -247,8 +254,8 @@ def _network(words: Mapping[str, str], word: str, version: int) -> Network:
     return network
 
 
-def _interfaces(words: Mapping[str, str], *keywords: str) -> dict[str, str]:
-    names = {word: words[word] for word in keywords if word in words}
+def _interfaces(written: Mapping[str, str], *keywords: str) -> dict[str, str]:
+    names = {word: written[word] for word in keywords if word in written}
     for name in names.values():
         if len(name.encode()) > LONGEST_LABEL:
             raise ValueError(f"the interface name {name} is longer than {LONGEST_LABEL} bytes")

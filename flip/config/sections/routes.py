@@ -31,7 +31,7 @@ def routes_and_rules(system: Section, config: Mapping[str, Any]) -> tuple[RouteO
     """
     if not any(config.get(setting) for setting in READERS):
         return ()
-    addresses = _addresses(system, config)
+    addresses = _system_addresses(system, config)
     return tuple(
         _parse_entry(setting, text, config, addresses)
         for setting in READERS
@@ -54,24 +54,34 @@ def former(config: str) -> Iterator[RouteOrRule]:
 
 
 def outliving(entries: Sequence[RouteOrRule]) -> Iterator[int]:
-    """Yield the index of each IPv4 route that is still used after its `src` has expired."""
-    # Linux removes a route with its `src` only from table main. A different table stays in use
-    # if a rule selects it by anything other than a VIP as the source.
-    tables = {
+    """Yield the index of each IPv4 route that is still used after its `src` has expired.
+
+    :param entries: from `routes_and_rules`. Routes come first, so an index is valid in `routes`.
+    """
+    # Linux removes a route with its `src` only from table main. In any other table it stays, and is
+    # used as long as a rule leads there. A rule "from" a VIP no longer matches once that is gone.
+    tables_in_use = {
         entry.words["table"]
         for entry in entries
-        if entry.setting == "rules"
-        and _single(entry.words.get("from", "")) not in {ip for _, ip in entry.addresses}
-    } - {MAIN}
+        if entry.setting == "rules" and not _is_from_vip(entry)
+    }
+    tables_in_use.discard(MAIN)
     for at, entry in enumerate(entries):
-        source = entry.words.get("src")
-        if (
-            source
-            and ":" not in source
-            and not host_source(entry)
-            and entry.words["table"] in tables
-        ):
+        if _has_ipv4_vip_as_source(entry) and entry.words["table"] in tables_in_use:
             yield at
+
+
+def _is_from_vip(rule: RouteOrRule) -> bool:
+    """Return whether a rule matches only packets from one of the system's VIPs."""
+    source = _sole_address(rule.words.get("from", ""))
+    return source in {ip for _, ip in rule.addresses}
+
+
+def _has_ipv4_vip_as_source(entry: RouteOrRule) -> bool:
+    source = entry.words.get("src")
+    if not source or ":" in source:
+        return False
+    return host_source(entry) is None
 
 
 def host_source(entry: RouteOrRule) -> str | None:
@@ -146,7 +156,7 @@ def faults(
     """
     if not any(config.get(setting) for setting in READERS):
         return
-    addresses = _addresses(system, config)
+    addresses = _system_addresses(system, config)
     first: dict[tuple[Any, ...], JsonPath] = {}  # IPv6 routes by destination, table and metric
     for setting in READERS:
         for at, text in enumerate(config.get(setting, ())):
@@ -176,7 +186,7 @@ class _SystemAddresses(NamedTuple):
     detected: bool
 
 
-def _addresses(system: Section, config: Mapping[str, Any]) -> _SystemAddresses:
+def _system_addresses(system: Section, config: Mapping[str, Any]) -> _SystemAddresses:
     interfaces = {}
     for _, written in written_points(system):
         point_config = written.get("config", {}) if isinstance(written, Mapping) else {}
@@ -198,19 +208,28 @@ def _parse_entry(
     if setting == "routes":
         named = [words.get("src")]
     else:
-        named = [_single(words[word]) for word in ("from", "to") if word in words]
+        named = [_sole_address(words[word]) for word in ("from", "to") if word in words]
     vip = next((ip for ip in named if ip in interfaces), None)
     followed = addresses.pairs if vip is None else frozenset({(interfaces[vip], vip)})
     if setting == "routes" and "dev" not in words:
-        default = UNDETECTED if addresses.detected else None
-        interface = config.get("interface", default) if vip is None else interfaces[vip]
-        if not isinstance(interface, str):
-            raise ValueError("the interface is missing; add dev NAME")
-        words["dev"] = interface
+        words["dev"] = _default_device(vip, config, addresses)
     return RouteOrRule(setting, words, followed)
 
 
-def _single(network: str) -> str | None:
+def _default_device(vip: str | None, config: Mapping[str, Any], addresses: _SystemAddresses) -> str:
+    """Return the interface of a route without `dev`: that of its VIP, or else the system's.
+
+    :raises ValueError: the system neither sets an interface nor leaves one to detection.
+    """
+    if vip is not None:
+        return addresses.interfaces[vip]
+    interface = config.get("interface", UNDETECTED if addresses.detected else None)
+    if not isinstance(interface, str):
+        raise ValueError("the interface is missing; add dev NAME")
+    return interface
+
+
+def _sole_address(network: str) -> str | None:
     """Return the address of a /32 or /128 network, or None for a larger network."""
     ip, _, length = network.partition("/")
     return ip if length == ("128" if ":" in ip else "32") else None

@@ -29,12 +29,13 @@ from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
 from flip.config.validation import data_warnings
 from flip.config.validation.insecure_keys import why_insecure
-from flip.config.values import Check, Config, Problem, Program, System
+from flip.config.values import Addressing, Check, Config, Problem, Program, System
 from flip.plurals import quantity
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
-RECORD_SIZE = 200  # bytes of a packet with one record, excluding five IDs and the system names
+RECORD_SIZE = 200  # bytes of a packet with one record, excluding the IDs and the system names
+_IDS_PER_PACKET = 5  # server IDs in such a packet
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
 SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
 RENEWALS = 3  # per lease
@@ -240,20 +241,25 @@ def single_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of a `hook_timeout` that is too short, also once a group's hooks share it."""
     for name, system in config.systems.items():
-        place = ("cluster", "system", name, "data")
-        if system.hook_timeout < SHORT_HOOK and system.provider is None:
+        if system.provider is not None:
+            continue
+        path = ("cluster", "system", name)
+        if system.hook_timeout < SHORT_HOOK:
             message = f"{system.hook_timeout * 1000:g} ms is too short for most hooks to start"
-            yield ValidationIssue((*place[:-1], "hook_timeout"), f"{message}; increase it")
-            continue
-        if not system.special:
-            continue
-        for at, id in enumerate(system.data):
-            point = system.special.get(id)
-            count = 1 if point is None else len(point.members)
-            each = system.hook_timeout / count
-            if count > 1 and each < SHORT_HOOK and system.provider is None:
-                message = f"each of the {count} hooks of group {id} gets only {each * 1000:.0f} ms"
-                yield ValidationIssue((*place, at), f"{message}; increase hook_timeout")
+            yield ValidationIssue((*path, "hook_timeout"), f"{message}; increase it")
+        elif system.special:
+            yield from _short_group_hooks(system, path)
+
+
+def _short_group_hooks(system: System, path: JsonPath) -> Iterator[ValidationIssue]:
+    """Warn of each group whose members get too small a share of the `hook_timeout`."""
+    for at, id in enumerate(system.data):
+        point = system.special.get(id)
+        count = 1 if point is None else len(point.members)
+        each = system.hook_timeout / count
+        if count > 1 and each < SHORT_HOOK:
+            message = f"each of the {count} hooks of group {id} gets only {each * 1000:.0f} ms"
+            yield ValidationIssue((*path, "data", at), f"{message}; increase hook_timeout")
 
 
 def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -392,46 +398,60 @@ def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of leases that are too short for the number of addresses, or cannot be shared.
-
-    The kernel scans all addresses of the interface for each one that it renews or removes.
-    """
+    """Warn of leases that are too short for the number of addresses, or cannot be shared."""
     for name in config.me.systems:
         system = config.systems[name]
-        if system.addressing is None:
-            continue
-        place: JsonPath
-        if system.exclusive:
-            lease = system.lease
-            place = ("cluster", "system", name, "lease")
-        else:
-            lease = system.addressing.kernel_lease
-            place = ("cluster", "system", name, "config", "kernel_lease")
-        count = len(system.data)
-        shared = system.addressing.shared_lease
-        if shared and (obstacle := _sharing_obstacle(system, host)):
-            message = (
-                f"has no effect on this host, so each address has its own lifetime: {obstacle}"
-            )
-            yield ValidationIssue(("cluster", "system", name, "config", "shared_lease"), message)
-        elif shared:
-            count = sum(":" in datum for datum in system.data)  # IPv6 cannot share
-        renewal = SEARCH * count**2
-        removing = sweep(len(system.data))
-        if system.exclusive and removing > SWEEPING * lease:
-            least = math.ceil(removing / SWEEPING)
-            message = (
-                f"the kernel needs {removing:.1f} s to remove {len(system.data)} addresses, which"
-                f" is deducted from the lease; use at least {1000 * least}"
-            )
-            yield ValidationIssue(place, message)
-        if lease and RENEWALS * renewal > BUSY * lease:
-            least = math.ceil(RENEWALS * renewal / BUSY)
-            message = (
-                f"the kernel needs {renewal:.1f} s for each renewal of {count} addresses, so they"
-                f" may expire while this node is running; use at least {1000 * least}"
-            )
-            yield ValidationIssue(place, message + ("" if shared else ", or set shared_lease"))
+        if system.addressing is not None:
+            yield from _lease_warnings(system, system.addressing, host)
+
+
+def _lease_warnings(
+    system: System, addressing: Addressing, host: Host
+) -> Iterator[ValidationIssue]:
+    path: JsonPath = ("cluster", "system", system.name)
+    shared = addressing.shared_lease
+    obstacle = _sharing_obstacle(system, host) if shared else None
+    if obstacle:
+        message = f"has no effect on this host, so each address has its own lifetime: {obstacle}"
+        yield ValidationIssue((*path, "config", "shared_lease"), message)
+    if shared and not obstacle:
+        renewed = sum(":" in datum for datum in system.data)  # IPv6 cannot share
+    else:
+        renewed = len(system.data)
+    if system.exclusive:
+        lease = system.lease
+        lease_path = (*path, "lease")
+        if problem := _slow_removal(len(system.data), lease):
+            yield ValidationIssue(lease_path, problem)
+    else:
+        lease = addressing.kernel_lease
+        lease_path = (*path, "config", "kernel_lease")
+    if lease and (problem := _slow_renewal(renewed, lease)):
+        yield ValidationIssue(lease_path, problem if shared else f"{problem}, or set shared_lease")
+
+
+def _slow_removal(count: int, lease: float) -> str | None:
+    """Return a warning if removing `count` addresses takes too much of a lease, or else None."""
+    seconds = sweep(count)
+    if seconds <= SWEEPING * lease:
+        return None
+    least = math.ceil(seconds / SWEEPING)
+    return (
+        f"the kernel needs {seconds:.1f} s to remove {count} addresses, which"
+        f" is deducted from the lease; use at least {1000 * least}"
+    )
+
+
+def _slow_renewal(count: int, lease: float) -> str | None:
+    """Return a warning if renewing `count` addresses takes too much of a lease, or else None."""
+    seconds = SEARCH * count**2  # the kernel scans all addresses for each one that it renews
+    if RENEWALS * seconds <= BUSY * lease:
+        return None
+    least = math.ceil(RENEWALS * seconds / BUSY)
+    return (
+        f"the kernel needs {seconds:.1f} s for each renewal of {count} addresses, so they"
+        f" may expire while this node is running; use at least {1000 * least}"
+    )
 
 
 def _sharing_obstacle(system: System, host: Host) -> str | None:
@@ -455,7 +475,7 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
         for name, system in config.systems.items()
         if any(check.can_demote for check in system.checks)
     )
-    needed = RECORD_SIZE + 5 * longest_id + names + penalties
+    needed = RECORD_SIZE + _IDS_PER_PACKET * longest_id + names + penalties
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"
