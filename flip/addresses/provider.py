@@ -359,7 +359,8 @@ class AddressProvider:
 
     def _may_remove(self, job: _Job, address: Address, present: Collection[Address]) -> bool:
         """Return whether `down` may remove an address, by the module's rules; warn if foreign."""
-        if self._managed.owner(address) is not None:
+        owner = self._managed.owner(address)
+        if owner is not None and owner.point != job.point:
             return False
         if job.point in self._touched_points:
             return True

@@ -94,6 +94,13 @@ class AliveTests(ProviderCase):
         self.provider.open("address: CAP_NET_ADMIN missing")
         assert_that(self.run_call("alive", "10.0.0.1"), contains_string("CAP_NET_ADMIN"))
 
+    def test_release_that_is_refused_fails_while_the_address_is_present(self) -> None:
+        """R3: a success would drop the claim, and a peer would add the VIP too."""
+        self.run_call("alive", "10.0.0.1")
+        done = self.start("down", "10.0.0.1")
+        self.provider.stop()
+        assert_that(outcome_of(done), contains_string("shutting down"))
+
     def test_stop_fails_pending_calls(self) -> None:
         done = self.start("alive", "10.0.0.1")
         self.provider.stop()
