@@ -27,7 +27,7 @@ _log = Logger()
 
 
 @dataclass
-class HookDispatcher:
+class HookStarter:
     """Takes data points from the hook queue, and runs the hook that each of them needs.
 
     :param backlog: delays the recording of acquisitions while the provider has more to do.
@@ -86,11 +86,8 @@ class HookDispatcher:
 
     async def _run_together(self, jobs: Sequence[Job]) -> None:
         """Run a batch of the provider's hooks; recording mere acquisitions may wait."""
-        self.backlog.running += 1
-        try:
+        with self.backlog.provider_working():
             batch = await self.attempts.provide(jobs)
-        finally:
-            self.backlog.running -= 1
         exclusive = self.table.system.exclusive  # a lapsed lease needs a prompt release
         if batch.can_wait and not exclusive:
             self.backlog.add(lambda: self.ended(batch.record(), jobs), len(jobs))

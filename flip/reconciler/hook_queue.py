@@ -15,7 +15,7 @@ import heapq
 import math
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sized
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, contextmanager
 from itertools import islice
 
 from twisted.internet.defer import Deferred
@@ -143,6 +143,15 @@ class ResultBacklog:
         self._scheduler = scheduler
         self._transaction = transaction
         self._waiting: deque[Callable[[], None]] = deque()
+
+    @contextmanager
+    def provider_working(self) -> Iterator[None]:
+        """Count a batch as `running` for the duration of the context."""
+        self.running += 1
+        try:
+            yield
+        finally:
+            self.running -= 1
 
     def add(self, record: Callable[[], None], count: int) -> None:
         """Record `count` acquisitions, in the order of their arrival.
