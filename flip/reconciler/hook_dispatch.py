@@ -27,7 +27,7 @@ _log = Logger()
 
 
 @dataclass
-class HookStarter:
+class QueuedHooks:
     """Takes data points from the hook queue, and runs the hook that each of them needs.
 
     :param backlog: delays the recording of acquisitions while the provider has more to do.

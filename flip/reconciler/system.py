@@ -49,7 +49,7 @@ from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.cohosts import ADDRESS_HOOK
 from flip.reconciler.decision import Step
-from flip.reconciler.hook_dispatch import HookStarter
+from flip.reconciler.hook_dispatch import QueuedHooks
 from flip.reconciler.hook_queue import (
     Handover,
     HookPriority,
@@ -140,7 +140,7 @@ class SystemReconciler:
         self._verifier = Verification(
             resource_table, clock, scheduler, self._due, verify_runner, quarantine, journal
         )
-        self._dispatcher = HookStarter(
+        self._dispatcher = QueuedHooks(
             resource_table,
             journal,
             self._hook_queue,

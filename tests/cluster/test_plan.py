@@ -14,7 +14,7 @@ from flip.simulation.invariants import NoNeedlessMove, Served
 from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import holdings, larger
 from tests.cluster.command_line_case import CommandLineCase
-from tests.cluster.test_yielding import OWNER, STANDBY, described
+from tests.cluster.witness_pair import OWNER, STANDBY, described
 
 ASSUMED = "every other node is healthy"
 LAST_RESORT = "only as a last resort"

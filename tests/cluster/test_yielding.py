@@ -20,37 +20,15 @@ from flip.wire.eligibility import ExclusionCause
 from flip.wire.proofs import OwnerRank
 from tests.cluster.case import DETECTION, SETTLING, ClusterTestCase, holdings, is_converged
 from tests.cluster.recorders import Announcements
+from tests.cluster.witness_pair import FOUR, OWNER, STANDBY, VIPS, described
 from tests.kernel.fake import on
 from tests.samples import sampled
 
-OWNER = "a"
-STANDBY = "b"
-GATEWAY = "10.0.0.254"
-FOUR = "192.0.2.10"
-VIPS = {FOUR, "2001:db8::10"}
 ON_OWNER = {OWNER: VIPS, STANDBY: set()}
 ON_STANDBY = {OWNER: set(), STANDBY: VIPS}
 ON_BOTH = {OWNER: VIPS, STANDBY: VIPS}
 FAILOVER = DETECTION + 0.1
 CHECK = {"run": "check", "interval": 500}
-
-
-def described(config=None, **system):
-    addresses = {
-        "provider": "address",
-        "type": "failover",
-        "data": sorted(VIPS),
-        "config": {"interface": "eth0", "kernel_lease": 3000, **(config or {})},
-    }
-    return {
-        "key": "secret",
-        "witness": {"ping": [GATEWAY]},
-        "servers": {
-            OWNER: {"ip": "10.0.0.1", "port": 2200, "systems": ["ip"]},
-            STANDBY: {"ip": "10.0.0.2", "port": 2200, "systems": ["ip"]},
-        },
-        "cluster": {"system": {"ip": addresses | system}},
-    }
 
 
 def yielded(world, id=STANDBY):
