@@ -411,6 +411,7 @@ class Reload:
             await self._switch(loaded)
         self.loaded = loaded
         self._fingerprinted = None  # or it would keep the previous settings in memory
+        self._fingerprint = ""
         if differs or loaded.missing != before.missing:
             call_each(self._program_observers)
         if not differs:
