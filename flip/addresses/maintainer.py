@@ -163,7 +163,7 @@ class AddressMaintainer:
                 self._managed.detach(held)
 
     def _is_held(self, held: ManagedPoint) -> bool:
-        """Return False if a data point was released, or acquired anew, during a renewal."""
+        """Return False if a data point was released, or acquired again, during a renewal."""
         return self._managed.by_point.get(held.point) is held
 
     def is_intact(self, held: ManagedPoint, now: float) -> bool:

@@ -105,7 +105,7 @@ class LogFile(SharedStream):
     """The ``--logfile`` destination, which rotates by size as twistd's own does.
 
     `renew` rotates the file too, whatever its size, unless a different tool has renamed it.
-    Rotation by size ends for good once such a tool has done so, or a rotation has failed.
+    Rotation by size ends permanently once such a tool has done so, or a rotation has failed.
 
     :param length: the size in bytes at which the file becomes `PATH.1`, `PATH.1` becomes `PATH.2`,
         and so on; None disables rotation.

@@ -16,7 +16,7 @@ one, made with a lease. Only the old one blocks. A former holder passes through 
     stage                        `since`  its slots that block
     its claims are unknown       as was   those that it last claimed
     does not follow              None     all that it claims now
-    follows, but does not act    None     those that it has not been seen to drop or to take anew
+    follows, but does not act    None     those that it has not been seen to drop or to take again
     follows and acts             a time   the same; after `REACTION`, held ones count as new too
     done                         -        none; it is deleted
 

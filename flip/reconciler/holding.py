@@ -50,7 +50,7 @@ class Holding:
     `ResourceTable` creates the holdings. Only its constructor calls and `restore_flags` set
     `vague`, `adopted`, `inherited` and `superseded`; the transitions here only clear them.
 
-    The claim, which `claim` begins anew:
+    The claim, which `claim` begins again:
 
     :ivar phase: the phase of the claim, or None without a claim.
     :ivar started: the resource may be live, so `down` must run before the claim is dropped. Either
@@ -353,7 +353,7 @@ class Holding:
         self.again = True
 
     def pause(self) -> None:
-        """Forget the findings when an operator pauses verification; it decides anew afterwards."""
+        """Forget the findings when an operator pauses verification; it decides again afterwards."""
         self.misses = 0
         if self.missing:
             self.repair = ServiceRepair.NONE

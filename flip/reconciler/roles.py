@@ -267,7 +267,7 @@ class Roles:
         )
 
     def _advance_all(self, *, voted_down: bool = False) -> dict[str, RoleReport]:
-        """Advance every system; each sets its overlap timer anew."""
+        """Advance every system; each sets its overlap timer again."""
         self._timers.clear()
         views = {name: self._view(name, voted_down=voted_down) for name in self.states}
         return {name: self._advance(name, view) for name, view in views.items()}

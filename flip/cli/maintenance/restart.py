@@ -54,7 +54,7 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     socket = control_socket(args)
     was_ready = client.request(socket, "status")["settled"]
-    lineage = Lineage(listener(socket))  # the node's process, to notice if it exits for good
+    lineage = Lineage(listener(socket))  # the node's process, to notice a permanent exit
     try:
         answer = client.request(socket, "restart", timeout=PREPARING)
     except RequestRefused as error:
