@@ -76,11 +76,10 @@ class PendingGrant(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Waiting:
-    """A refused request that may still be granted until `until`."""
+    """A refused claim that may still be granted until `until`, and the request that named it."""
 
     number: ClaimNumber
-    lease: int
-    nonce: int
+    request: GrantRequest
     until: float
 
 
@@ -386,11 +385,11 @@ class Voter:
             is_allowed = is_configured or (datum, number) in prolonged
             if is_allowed and point not in self._store.doubtful:
                 claim = PendingGrant(point, Grant(sender, number, request.lease), request.nonce)
-                self._decide(claim, reply, now)
+                self._decide(claim, request, reply, now)
         self._note_awards(reply.awards)
         return reply
 
-    def _decide(self, claim: PendingGrant, reply: Reply, now: float) -> None:
+    def _decide(self, claim: PendingGrant, request: GrantRequest, reply: Reply, now: float) -> None:
         """Add the decision on one claim to `reply`; `claim` has the grant that is requested."""
         point = claim.point
         _, datum = point
@@ -402,8 +401,7 @@ class Voter:
             reply.refused.append((datum, history.seen))
         elif grant is not None and (grant.node, grant.number) == (sender, number):
             self._renew_grant(grant, claim, reply, now)
-        elif any(holder != sender for holder in self._unleased(point)):
-            # A different node may still serve it from before the system became exclusive.
+        elif self._has_unleased_rival(point, sender):
             reply.refused.append((datum, history.seen))
         elif grant is None or self._has_expired(point, now):
             reply.awards.append(claim)
@@ -411,8 +409,12 @@ class Voter:
             reply.refused.append((datum, history.seen))
             reply.queries.setdefault(grant.node, []).append((datum, grant.number))
             self._waiting.setdefault(point, {})[sender] = _Waiting(
-                number, claim.grant.lease, claim.nonce, now + self._timeout
+                number, request, now + self._timeout
             )
+
+    def _has_unleased_rival(self, point: Point, claimant: str) -> bool:
+        """Return whether a different node may still serve from before the system was exclusive."""
+        return any(holder != claimant for holder in self._unleased(point))
 
     def _renew_grant(self, grant: Grant, claim: PendingGrant, reply: Reply, now: float) -> None:
         """Handle a repeated request for the claim that already has `grant`."""
@@ -566,8 +568,7 @@ class Voter:
     def _serve_waiting(self, points: Iterable[Point], now: float) -> list[PendingGrant]:
         """Award those of `points` that are free to waiting claimants, and return the awards.
 
-        A request that cannot be granted is dropped; its claimant will repeat it. Its sender, voter
-        list and lease were checked when it arrived, at most `timeout` ago, and not again here.
+        A request that cannot be granted is dropped; its claimant will repeat it.
         """
         if self.abstains(now):
             self._waiting.clear()
@@ -593,11 +594,15 @@ class Voter:
 
     def _pop_next_claim(self, point: Point, waiting: dict[str, _Waiting]) -> PendingGrant | None:
         """Remove requests from `waiting` up to the first valid one, and return a grant for it."""
-        for node, request in list(waiting.items()):
+        for node, queued in list(waiting.items()):
             del waiting[node]
-            if not self._histories[point, node].is_obsolete(request.number):
-                grant = Grant(node, request.number, request.lease)
-                return PendingGrant(point, grant, request.nonce)
+            if (
+                self._admits(node, queued.request)  # the configuration may have changed
+                and not self._histories[point, node].is_obsolete(queued.number)
+                and not self._has_unleased_rival(point, node)
+            ):
+                grant = Grant(node, queued.number, queued.request.lease)
+                return PendingGrant(point, grant, queued.request.nonce)
         return None
 
     def _note_claim(self, point: Point, node: str, number: ClaimNumber) -> _History:

@@ -275,6 +275,41 @@ class ScopeTests(VoterTestCase):
         assert_that([self.voter.granted(), self.disk.kept], equal_to([{}, left]))
 
 
+class QueuedRequestTests(VoterTestCase):
+    """A queued request must still be valid when the grant becomes free."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.granted("flip1", ONE)
+        self.request("flip2", TWO)
+
+    def switch(self, lease=LEASE, voters=VOTERS, claimants=("flip1", "flip2")) -> None:
+        ip = system(data="abc", exclusive=True, lease=lease, voters=voters)
+        servers = {id: ["ip"] if id in claimants else [] for id in VOTERS}
+        self.voter.switch(config(ip, servers=servers), PATIENCE, self.now)
+
+    def test_request_is_granted_after_a_change_that_allows_it(self) -> None:
+        self.switch(lease=2 * LEASE)
+        self.release("flip1", ONE)
+        assert_that(self.holder(), equal_to(("flip2", TWO)))
+
+    def test_request_with_the_former_voter_list_is_dropped(self) -> None:
+        self.switch(voters=("flip1", "me"))
+        assert_that(self.release("flip1", ONE), empty())
+
+    def test_request_for_the_former_longer_lease_is_dropped(self) -> None:
+        self.switch(lease=LEASE - 1)
+        assert_that(self.release("flip1", ONE), empty())
+
+    def test_request_of_a_former_claimant_is_dropped(self) -> None:
+        self.switch(claimants=("flip1",))
+        assert_that(self.release("flip1", ONE), empty())
+
+    def test_request_is_dropped_while_a_peer_may_serve_without_a_lease(self) -> None:
+        self.unleased = ["flip3"]
+        assert_that(self.release("flip1", ONE), empty())
+
+
 class RestartTests(VoterTestCase):
     """E4: a voter forgets nothing."""
 

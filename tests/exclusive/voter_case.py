@@ -52,6 +52,7 @@ class VoterTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 1000.0
         self.nonce = 0
+        self.unleased: list[str] = []
         self.start(Disk())
 
     def start(self, disk: Disk, hold_down: float = 0.0) -> None:
@@ -67,6 +68,7 @@ class VoterTestCase(SynchronousTestCase):
             timeout=PATIENCE,
             now=self.now,
             hold_down_until=self.now + hold_down,
+            unleased=lambda point: self.unleased,
         )
 
     def request(
