@@ -66,7 +66,7 @@ class LockWaiter:
         self.held = False
         self._lock = lock
         self._orphans: dict[Point, OrphanedHook] = {}
-        # The first refusal since the lock was last held, or the last eviction.
+        # The first refusal of the present wait, or its last eviction.
         self._waiting_since: float | None = None
         self._next_attempt = 0.0
 
@@ -140,7 +140,8 @@ class LockWaiter:
         self._lock.extend(point, until=0.0)
 
     def give_up(self) -> None:
-        """Release the lock, if held. Call this only when no hook is running."""
+        """Release the lock, or stop waiting for it. Call this only when no hook is running."""
+        self._waiting_since = None
         if self.held:
             self.held = False
             self._orphans = {}

@@ -409,6 +409,19 @@ class DeadlineTests(RemoteGuardTestCase):
         self.wait(0.05)
         assert_that(self.ran(), equal_to(["down a"]))
 
+    def test_abandoned_wait_for_the_lock_does_not_shorten_the_next_one(self) -> None:
+        self.lock.free = False
+        self.hold(at=1000.0).die()
+        self.guard.run(call("down"))
+        self.wait(0.5)  # the daemon waits for the lock, until the new guard responds
+        self.links[1].take_orders()
+        self.wait(10)
+        self.links[1].die()
+        self.wait(1.5)
+        assert_that(self.lock.evictions, equal_to(0))
+        self.wait(1)
+        assert_that(self.lock.evictions, equal_to(1))
+
     def test_pending_alive_fails_at_the_deadline(self) -> None:
         link = self.hold()
         alive = self.guard.run(call("alive"))
