@@ -156,6 +156,7 @@ class RemoteGuard:
         self._clock = clock
         self._connect = connect
         self._longest = longest
+        self._host_stopping = False
         self._fallback = FallbackGuard(
             clock, runner, lock, longest, self._on_fallback_release, self.fencing
         )
@@ -239,6 +240,7 @@ class RemoteGuard:
 
     def host_stopping(self) -> None:
         """Let the guard exit at the end of the host's shutdown, even if a `down` still fails."""
+        self._host_stopping = True
         if self.fencing is not None:
             self.fencing.keeper.keep_open = True
         for handle in self._handles():
@@ -351,6 +353,8 @@ class RemoteGuard:
             self._start_later()
             return None
         handle: GuardHandle = GuardHandle(self._clock, link, self._longest)
+        if self._host_stopping:
+            link.send(messages.HostStopping())
         self._send_device_settings(handle)  # includes the ends of all fenced leases
         handle.arm(self._armed)
         handle.ping()

@@ -24,6 +24,7 @@ from flip.guard.messages import (
     Disarm,
     Ended,
     GuardPong,
+    HostStopping,
     Kill,
     Report,
     Run,
@@ -131,6 +132,12 @@ class RemoteGuardTests(RemoteGuardTestCase):
         other = call("down", timeout=2.0)
         self.guard.arm({A: Deadline(5.0, other)})
         assert_that(link.take_orders()[1], equal_to(Arm(((A, 5.0),), (other,))))
+
+    def test_replacement_is_told_that_the_host_is_stopping(self) -> None:
+        link = self.start()
+        self.guard.host_stopping()
+        link.die()
+        assert_that(self.links[1].orders, equal_to([Begin(1.0), HostStopping()]))
 
     def test_kill_is_forwarded(self) -> None:
         link = self.start()
