@@ -2,11 +2,22 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length, not_
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_length,
+    not_,
+)
 
 import flip.control.client
+from flip.errors import RequestRefused
 from tests.cli.case import CommandCase
 
 FILE = {"key": "old", "servers": {}, "cluster": {}}
@@ -79,3 +90,22 @@ class KeyTests(CommandCase):
         assert_that(output, contains_string("web3 may have only the previous key"))
         assert_that(self.key("--drop", "--force")[0], equal_to(0))
         assert_that(self.requests, not_(empty()))
+
+    def test_drop_prints_json_if_a_node_is_offline(self) -> None:
+        self.away = ("web3",)
+        status, _ = self.key("--drop", "--json")
+        assert_that((status, self.requests), equal_to((1, [])))
+        refusals = contains_exactly(contains_string("web3"))
+        expected = has_entries(outcome="not asked", away=["web3"], refusals=refusals)
+        assert_that(json.loads(self.out.getvalue()), expected)
+
+    def test_drop_prints_json_if_the_node_refuses_the_preview(self) -> None:
+        def refuse(path: object, command: str, **request: Any) -> Any:
+            raise RequestRefused("web3 does not answer")
+
+        self.patch(flip.control.client, "request", refuse)
+        status, _ = self.key("--drop", "--json")
+        assert_that(status, equal_to(1))
+        expected = has_entries(outcome="not asked", refusals=["web3 does not answer"])
+        assert_that(json.loads(self.out.getvalue()), expected)
+        assert_that(self.err.getvalue(), contains_string("web3 does not answer"))

@@ -30,7 +30,8 @@ from flip.config import paths
 from flip.config.parsing.encoding import UndecodableFile
 from flip.config.sections import key_file
 from flip.control import client
-from flip.errors import NotWritten
+from flip.errors import NotWritten, RequestRefused
+from flip.escaping import escape_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -192,19 +193,30 @@ def _conflict(revision: int) -> dict[str, Any]:
 def _drop(args: argparse.Namespace) -> int:
     """Revoke the previous key; refuse while an offline node may need it, unless forced."""
     path = control_socket(args)
-    answer = client.request(path, "drop-key", dry=True, force=args.force, timeout=REQUEST_TIMEOUT)
+    request = {"force": args.force, "timeout": REQUEST_TIMEOUT}
+    try:
+        answer = client.request(path, "drop-key", dry=True, **request)
+    except RequestRefused as error:  # for example, a running node does not answer over TCP
+        return _refuse_drop(args, {"outcome": "not asked"}, str(error))
     away = ", ".join(answer["away"])  # the nodes that may lack the latest revision
     if away and not args.force:
-        print(
-            f"flip key: {away} may have only the previous key and would be locked out. Wait until"
-            " all nodes are online, or use --force and later run 'flip invite' for each of them",
-            file=sys.stderr,
+        reason = (
+            f"{away} may have only the previous key and would be locked out. Wait until all nodes"
+            " are online, or use --force and later run 'flip invite' for each of them"
         )
-        return REFUSED
+        return _refuse_drop(args, answer, reason)
     if not args.dry_run and answer["outcome"] == "not asked":
-        answer = client.request(path, "drop-key", force=args.force, timeout=REQUEST_TIMEOUT)
+        answer = client.request(path, "drop-key", **request)
     if answer["outcome"] == "in force" and not args.json:
         print("Nothing was revoked: there is no previous key, and the current key stays valid.")
         print("To replace the current key, run 'flip key --rotate' first.")
         return 0
     return report_outcome(args, answer)
+
+
+def _refuse_drop(args: argparse.Namespace, answer: dict[str, Any], reason: str) -> int:
+    """Report why nothing was revoked, with `refusals` in JSON as for ``flip apply``."""
+    if args.json:
+        print(json.dumps(answer | {"refusals": [reason]}, indent=2))
+    print(escape_text(f"flip key: {reason}"), file=sys.stderr)
+    return REFUSED
