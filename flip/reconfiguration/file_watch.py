@@ -32,6 +32,7 @@ from pathlib import Path
 
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 
 from flip.alarms import AlarmCode
 from flip.config.sections import key_file
@@ -54,7 +55,7 @@ from flip.wire.files import FileReport, encode_files
 PAUSE = 1.0  # seconds between checks while a requested file is not in effect
 SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
 KEY_PAUSE = 30.0  # while only a deployment could bring back a revoked key
-RETRY = 10.0  # seconds before a refused commit is tried again
+RETRY = 10.0  # seconds before a refused commit or a failed check is tried again
 LISTED = 3  # differences in an alarm or a note
 LOCKED_OUT = "this node would be locked out if it lost its state"
 
@@ -90,6 +91,7 @@ class FileWatch:
         self._unreloaded: list[str] = []  # the peers that may still run that file
         self._last_outdated: str | None = None  # the last peer that had not restarted with the file
         self._approved = False  # whether this host was found able to serve under the pending file
+        self._logged_error: type[BaseException] | None = None  # of the last check, if that failed
         reloader.on_followed(lambda: self._schedule(0))
 
     @property
@@ -175,9 +177,14 @@ class FileWatch:
         self._timers.start(delay, self._start_check)
 
     def _start_check(self) -> None:
-        self._lock.run(self._check_file).addErrback(
-            lambda failure: _log.failure("cannot check the configuration file", failure)
-        )
+        self._lock.run(self._check_file).addErrback(self._check_failed)
+
+    def _check_failed(self, failure: Failure) -> None:
+        """Schedule the next check after an unexpected error, and log that unless it is repeated."""
+        self._timers.ensure(RETRY, self._start_check)
+        if failure.type is not self._logged_error:
+            self._logged_error = failure.type
+            _log.failure("cannot check the configuration file", failure)
 
     async def _check_file(self) -> None:
         """Update the alarms about the file, and schedule the next check if one is needed."""
@@ -195,6 +202,7 @@ class FileWatch:
             for problem in error.problems:
                 if problem.place == key_file.SETTING and self._consensus.number:
                     self._report_key(alarm=f"its key file cannot be used ({problem.message})")
+        self._logged_error = None
         revision = self._consensus.revision
         # Unlike `_schedule`, `ensure` keeps a check that was scheduled during this one.
         if check_again or self._locked_out:
