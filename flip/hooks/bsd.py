@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import socket
 
 from flip.advice import command
 from flip.errors import NoExitStatus
@@ -27,9 +28,9 @@ def up(address: Address, interface: str) -> list[str]:
     :returns: warnings, as in `flip.hooks.linux.up`; always empty.
     :raises HookError: the address could not be added.
     """
-    status, output, error = _ask(interface)
-    if status:
-        raise HookError(f"no such interface: {interface} ({error})", REFUSED)
+    output = _describe(interface)
+    if output is None:
+        raise HookError(f"no such interface: {interface}", REFUSED)
     if "UP" not in _flags(output):
         remedy = command("ifconfig", interface, "up")
         raise HookError(f"the interface {interface} is down ({remedy})")
@@ -45,19 +46,44 @@ def down(address: Address, interface: str) -> list[str]:
     :returns: warnings, one line each.
     :raises HookError: the address may still be present.
     """
-    status, output, error = _ask(interface)
-    if status:
+    output = _describe(interface)
+    if output is None:
         # The address disappeared with its interface.
-        return [f"no such interface: {interface}, so {address.ip} is not on it ({error})"]
+        return [f"no such interface: {interface}, so {address.ip} is not on it"]
     if address.ip in _addresses(output):
         family = "inet" if address.version == 4 else "inet6"
         try:
             _run(interface, family, str(address.ip), "-alias")
         except HookError:  # an error matters only if the address is still there
-            _, output, _ = _ask(interface)
-            if address.ip in _addresses(output):
+            output = _describe(interface)
+            if output is not None and address.ip in _addresses(output):
                 raise
     return []
+
+
+def _describe(interface: str) -> str | None:
+    """Return `ifconfig`'s description of an interface, or None if the interface does not exist.
+
+    :raises HookError: `ifconfig` failed, and the interface may exist.
+    """
+    status, output, error = _ask(interface)
+    if status == 0:
+        return output
+    if _is_missing(interface):
+        return None
+    raise HookError(f"'ifconfig {interface}' failed with status {status}: {error}")
+
+
+def _is_missing(interface: str) -> bool:
+    """Return whether the kernel confirms that an interface does not exist.
+
+    The exit status of `ifconfig` does not show that, and its messages are not standardized.
+    """
+    try:
+        names = [name for _index, name in socket.if_nameindex()]
+    except OSError:
+        return False
+    return interface not in names
 
 
 def _ask(*words: str) -> tuple[int, str, str]:

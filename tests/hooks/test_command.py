@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import os
+import socket
 import subprocess
 import sys
 from contextlib import redirect_stderr
@@ -46,6 +47,8 @@ class IfconfigTests(SynchronousTestCase):
         self.bin = Path(directory.name)
         self.patch(os, "environ", {**os.environ, "PATH": f"{self.bin}:/usr/bin:/bin"})
         self.patch(bsd, "FALLBACK_DIRECTORIES", ())
+        self.interfaces = [(1, "lo0"), (2, "em0")]
+        self.patch(socket, "if_nameindex", lambda: self.interfaces)
 
     def fake(self, script: str) -> None:
         path = self.bin / "ifconfig"
@@ -109,7 +112,27 @@ class IfconfigTests(SynchronousTestCase):
         assert_that(status, equal_to(1))
         assert_that(errors, all_of(contains_string("run flip as root"), ONE_LINE))
 
+    def test_failure_to_describe_an_existing_interface_fails_both_hooks(self) -> None:
+        self.fake("echo 'ifconfig: socket: No buffer space available' >&2; exit 1")
+        for event in ("down", "up"):
+            status, errors = self.run_hook(event, "192.0.2.1")
+            assert_that(status, equal_to(1))
+            assert_that(errors, all_of(contains_string("No buffer space available"), ONE_LINE))
+
+    def test_down_fails_if_the_interfaces_cannot_be_listed_either(self) -> None:
+        def refuse() -> None:
+            raise OSError("Cannot allocate memory")
+
+        self.patch(socket, "if_nameindex", refuse)
+        self.fake("exit 1")
+        assert_that(self.run_hook("down", "192.0.2.1")[0], equal_to(1))
+
+    def test_refused_removal_fails_if_its_result_cannot_be_checked(self) -> None:
+        self.describe(script=f"rm {self.bin}/description; exit 1")
+        assert_that(self.run_hook("down", "192.0.2.1")[0], equal_to(1))
+
     def test_missing_interface_fails_up_but_not_down(self) -> None:
+        self.interfaces = [(1, "lo0")]
         self.fake("echo 'ifconfig: interface em0 does not exist' >&2; exit 1")
         status, errors = self.run_hook("up", "192.0.2.1")
         assert_that(status, equal_to(2))
