@@ -7,9 +7,11 @@ import struct
 from collections.abc import Sequence
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from twisted.internet.defer import Deferred, succeed
 
 from flip.errors import AddressError
 from flip.kernel.addressing import plans
+from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.interface import PROTOCOL, AddAddress, Address, RemoveAddress
 from flip.kernel.netlink.exchange import ANSWER_LIMIT, ATTEMPTS
 from flip.kernel.netlink.rtnetlink import ACK, HOST, REQUEST
@@ -520,3 +522,20 @@ class UnreliableTests(ChangesTestCase):
             flags & (REQUEST | ACK) for kind, flags, _ in self.host.requests if kind != GET_ROUTE
         ]
         assert_that(flags, contains_exactly(REQUEST | ACK, REQUEST | ACK))
+
+
+class BugTests(ChangesTestCase):
+    """Unexpected exceptions while changes are applied."""
+
+    def test_bug_fails_the_changes_of_its_call_and_later_calls_still_run(self) -> None:
+        """A caller without a result would keep its data point in transition for ever."""
+        resetting: Deferred[None] = Deferred()
+        resets = [resetting, succeed(None)]
+        self.patch(ConnectionResetter, "reset", lambda resetter, changes: resets.pop(0))
+        first = self.kernel.apply([RemoveAddress(ADDRESS), RemoveAddress(ADDRESS6)])
+        second = self.kernel.apply([AddAddress(OTHER)])
+        resetting.errback(ZeroDivisionError())
+        assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
+        errors = self.successResultOf(first)
+        assert_that([type(error) for error in errors], equal_to([AddressError] * 2))
+        assert_that(self.successResultOf(second), equal_to([None]))

@@ -91,13 +91,20 @@ class Changes:
         try:
             while self._waiting:
                 changes, done = self._waiting.popleft()
-                if isinstance(changes, Renewal) and await self._renewer.renewed(changes):
-                    await self._retire_anchors()
-                    done.callback([None] * len(changes))
-                else:
-                    done.callback(await self._apply(changes))
+                try:
+                    results = await self._renew_or_apply(changes)
+                except Exception as bug:  # noqa: BLE001 - every caller needs a result
+                    _log.failure("unexpected error while changing addresses")
+                    results = [AddressError(f"unexpected error: {bug!r}")] * len(changes)
+                done.callback(results)
         finally:
             self._working = False
+
+    async def _renew_or_apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
+        if isinstance(changes, Renewal) and await self._renewer.renewed(changes):
+            await self._retire_anchors()
+            return [None] * len(changes)
+        return await self._apply(changes)
 
     async def _apply(self, changes: Sequence[AddAddress | RemoveAddress]) -> _Results:
         """Apply the changes of one call, with all that must precede and follow them.
