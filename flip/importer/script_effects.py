@@ -75,12 +75,13 @@ _PROGRAM = re.compile(r"[\w./+-]+")  # other words may be data, such as a token 
 class Source:
     """A script or command line, with its parsed statements.
 
-    `commands` and `callers` are filled in while the scripts are read.
+    `commands` and the callers are filled in while the scripts are read.
 
     :ivar path: None for a command line.
     :ivar around: the innermost compound command around each statement.
     :ivar commands: those of each statement, with the variables that have a constant value expanded.
     :ivar callers: the statements that run it as a process of its own, by script and position.
+    :ivar substituting_callers: those of the `callers` that do so in a command substitution.
     """
 
     path: str | None
@@ -90,11 +91,16 @@ class Source:
     functions: Mapping[str, Compound]
     commands: list[list[SimpleCommand]] = field(default_factory=list)
     callers: list[tuple[Source, int]] = field(default_factory=list)
+    substituting_callers: set[tuple[Source, int]] = field(default_factory=set)
 
     @property
     def is_shell(self) -> bool:
         """Whether it names no interpreter other than a shell."""
         return not self.text.startswith("#!") or bool(re.match(r"#!.*sh\b", self.text))
+
+    def substituted(self, at: int) -> Sequence[SimpleCommand]:
+        """Return the commands in the substitutions of a statement; none if it has a pipe."""
+        return () if self.statements[at].is_piped else self.commands[at][1:]
 
     def location(self, statement: Statement) -> Location | None:
         """Return the file and line of a statement."""
@@ -194,7 +200,7 @@ class _Reader:
             self._add_privileged(words, f"{place} runs {_shown(words)}")
             is_passive = _only_looks(wrappers, words)
         else:  # a script that was read counts through its own statements
-            is_passive = self._call(source, at, wrappers, words, variables)
+            is_passive = self._call(source, at, command, variables)
         writes_only_logs = all(map(_LOG.search, command.outputs))
         if not (is_passive and writes_only_logs):
             self.found.active.append((source, at))
@@ -205,14 +211,10 @@ class _Reader:
             self.found.privileged.append(clause)
 
     def _call(
-        self,
-        source: Source,
-        at: int,
-        wrappers: Sequence[str],
-        words: Sequence[str],
-        variables: dict[str, str],
+        self, source: Source, at: int, command: SimpleCommand, variables: dict[str, str]
     ) -> bool:
         """Read the script that a command runs; return whether it is in `sources` or `unread`."""
+        wrappers, words = _unwrapped(command.words)
         is_sourced = bool({".", "source"}.intersection(wrappers))
         inherited = variables if is_sourced else {**variables}
         if (script := shell.inline_script(words)) is not None:
@@ -221,6 +223,8 @@ class _Reader:
             called = self._follow(source, words[0], inherited, is_run=not wrappers)
         if called and not is_sourced:
             called.callers.append((source, at))
+            if command in source.substituted(at):
+                called.substituting_callers.add((source, at))
         return called is not None or words[0] in self.found.unread
 
     def _follow(

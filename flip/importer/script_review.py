@@ -322,9 +322,12 @@ def _lost_statuses(mention: Mention, seen: set[Source | Compound]) -> Iterator[O
     for source, at in script_status.ignoring_statements(mention.source, mention.at, seen):
         statement = source.statements[at]
         first_step = "remove the pipe or & and " if script_status.forks(statement) else ""
+        hint = ""
+        if script_status.has_substituted_argument(source, at):
+            hint = " If the call is in $(...), first assign its output to a variable: x=$(...)."
         yield Obstacle(
             source.location(statement),
-            f"{_failover_rule(mention)}, and {source.place(statement)} ignores that status. On"
-            f" every node, {first_step}follow the command or subshell there directly with:"
-            " || exit 1",
+            f"{_failover_rule(mention)}, and {source.place(statement)} ignores that status."
+            f"{hint} On every node, {first_step}follow the command or subshell there directly"
+            " with: || exit 1",
         )

@@ -9,6 +9,8 @@ started it must *pass the status on*. With CALL for that statement::
     exec CALL                    passes: it replaces the caller
     CALL || exit 1               passes: the handler fails
     if ! CALL; then exit 1; fi   passes: the handler fails
+    x=$(CALL)                    passes wherever CALL would: an assignment keeps the status
+    echo $(CALL)                 loses the status
     CALL; echo done              loses the status
     CALL || true                 loses the status
     CALL | cat                   loses the status
@@ -17,8 +19,8 @@ started it must *pass the status on*. With CALL for that statement::
 In a `Statement`, reserved words are `keywords` of the text behind them, so a lone `fi` has no text.
 Its `end` is the operator behind it, and ";" at the end of a line. `at` is its position in a script.
 
-Two limits apply. Only `NEAR` statements are examined, as if the script ended there. A command
-substitution is not recognized as a process of its own.
+Two limits apply. Only `NEAR` statements are examined, as if the script ended there. A `!` before a
+call is recognized only in `if !`.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ EXIT = r"exit[ (]+(-?[0-9]{1,18})"
 _EXITS = re.compile(rf"(?:sys\.)?{EXIT}")
 _KEEPS_STATUS = re.compile(r"exit(?: \$\?)?")  # `exit` or `exit $?`
 # The start of a statement after which the next one does not run.
-_JUMPS = re.compile(r"(?:sys\.)?exit|return|break|continue|exec")
+_JUMPS = re.compile(r"(?:(?:sys\.)?exit|return|break|continue|exec)(?![\w=-])")
 
 
 def status(exit: re.Match[str] | None) -> int | None:
@@ -49,6 +51,11 @@ def status(exit: re.Match[str] | None) -> int | None:
 def forks(statement: Statement) -> bool:
     """Return whether a statement runs in other processes: in a pipeline or in the background."""
     return statement.is_piped or statement.end == "&"
+
+
+def has_substituted_argument(source: Source, at: int) -> bool:
+    """Return whether a statement is like `echo $(CALL)` or `local x=$(CALL)`, not `x=$(CALL)`."""
+    return bool(source.substituted(at) and source.commands[at][0].words)
 
 
 def fails_after(code: Sequence[Statement], at: int) -> bool:
@@ -91,6 +98,14 @@ def _passes_on(code: Sequence[Statement], at: int, leading_keywords: tuple[str, 
     if leading_keywords[-2:] == ("if", "!"):
         return _handler_fails(rest)
     return _status_is_last(call, rest)
+
+
+def _substitution_passes_on(source: Source, at: int) -> bool:
+    """Return whether the script, or the subshell, fails if a statement's substitution does."""
+    code = source.statements
+    if has_substituted_argument(source, at):
+        return fails_after(code, at)
+    return _passes_on(code, at, code[at].keywords)
 
 
 def _handler_fails(handler: Sequence[Statement]) -> bool:
@@ -169,17 +184,21 @@ def _ways_out(script: Source, compound: Compound | None) -> Iterator[_WayOut]:
 def _calls_of_script(script: Source) -> Iterator[_WayOut]:
     """Yield the statements that run a script as a process. Each must pass the status on."""
     for caller, at in script.callers:
-        if caller.is_shell:
-            passes = _passes_on(caller.statements, at, caller.statements[at].keywords)
-        else:
+        if not caller.is_shell:
             passes = True  # other languages are not analysed
+        elif (caller, at) in script.substituting_callers:
+            passes = _substitution_passes_on(caller, at)
+        else:
+            passes = _passes_on(caller.statements, at, caller.statements[at].keywords)
         yield _WayOut(caller, at, passes, caller.around[at])
 
 
 def _calls_of_function(script: Source, function: str) -> Iterator[_WayOut]:
     """Yield the calls of a function. Its `exit` ends the caller too, unless the call forks."""
     for at, commands in enumerate(script.commands):
-        if any(command.name == function for command in commands):
+        if any(command.name == function for command in script.substituted(at)):
+            yield _WayOut(script, at, _substitution_passes_on(script, at), script.around[at])
+        elif any(command.name == function for command in commands):
             yield _WayOut(script, at, not forks(script.statements[at]), script.around[at])
 
 

@@ -170,6 +170,36 @@ class FailoverTests(ScriptCase):
             status = subprocess.run(argv, capture_output=True, check=False).returncode
             assert_that(bool(lost_failovers(argv)), equal_to(status == 0), form)
 
+    def test_failure_must_leave_a_command_substitution(self):
+        stop = "/bin/true stop keepalived; exit 1"
+        (other,) = self.script(stop, "other.sh")
+        for definition, call in (("", f"sh {other}"), (f"down() {{ {stop}; }}", "down")):
+            for form in (
+                "x=$(CALL)",
+                "x=$(CALL); echo $x",
+                "x=`CALL`; echo $x",
+                "x=$(CALL) || exit 1; echo $x",
+                "if ! x=$(CALL); then exit 1; fi; echo $x",
+                "export x=$(CALL) || exit 1",
+                'echo "$(CALL)"',
+                'echo "$(CALL)"; exit 1',
+                'CALL "$(date)"',
+            ):
+                body = f"{definition}\n{form.replace('CALL', call)}"
+                argv = ["/bin/sh", *self.script(body)]
+                status = subprocess.run(argv, capture_output=True, check=False).returncode
+                assert_that(bool(lost_failovers(argv)), equal_to(status == 0), body)
+
+    def test_substitution_among_arguments_must_become_an_assignment(self):
+        body = 'down() { pkill keepalived; exit 1; }\necho "$(down)"'
+        (obstacle,) = lost_failovers(self.script(body))
+        assert_that(obstacle.message, contains_string("assign its output to a variable"))
+
+    def test_name_that_begins_like_exit_does_not_end_the_script(self):
+        for statement in ("exit_code=1", "return_code=1", "exit=1", "execute-alert"):
+            body = f"pkill keepalived\n{statement}\nexit 1"
+            assert_that(lost_failovers(self.script(body)), empty(), body)
+
     def unjudged(self, body, notifies=False):
         """Return the places that the user is asked to review, without their directory."""
         notes = remarks(effects(self.script(body)), notifies=notifies)
