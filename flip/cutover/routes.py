@@ -9,17 +9,19 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Collection, Iterator, Mapping
-from ipaddress import ip_address, ip_interface
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
+from flip.kernel.fib.routes import FWMARK, FWMASK, INPUT, OUTPUT
 from flip.kernel.interface import PROTOCOL, Address
 from flip.kernel.netlink.route_messages import (
     DELETE_ROUTE,
     DELETE_RULE,
     DESTINATION,
+    GATEWAY,
     GET_ROUTE,
     GET_RULE,
     INTERFACE,
@@ -41,7 +43,10 @@ from flip.kernel.netlink.rtnetlink import (
     NUMBER,
     Message,
     Request,
+    all_links,
     attribute,
+    read_new_link,
+    text,
     unpack,
 )
 from flip.kernel.sockets import HostSockets
@@ -56,6 +61,7 @@ CACHE_INFO = 12  # an attribute that only the kernel sets
 _ANY_PROTOCOL = 0  # in a dump
 _ALL_PROTOCOLS = frozenset(range(256))  # the number has one byte
 _HIGHEST_METRIC = 0xFFFFFFFF
+_WHOLE_MARK = 0xFFFFFFFF  # the default mask of a fwmark
 
 
 class _Header(NamedTuple):
@@ -108,13 +114,15 @@ def remove_copies(kernel: BlockingRequests) -> None:
 
 
 def keepalived_routes() -> set[str]:
-    """Describe keepalived's routes and rules by their networks and table.
+    """Describe keepalived's routes and rules, without what may differ in flip's replacements.
+
+    That is the metric or priority, and the name of a macvlan.
 
     :raises AddressError: netlink fails.
     """
     with BlockingRequests(HostSockets()) as kernel:
         routes = [route for protocol in KEEPALIVED for route in _routes(kernel, protocol)]
-        return _described(routes, _rules(kernel, KEEPALIVED))
+        return _described(kernel, routes, _rules(kernel, KEEPALIVED))
 
 
 def lasting_routes() -> set[str]:
@@ -125,7 +133,7 @@ def lasting_routes() -> set[str]:
     with BlockingRequests(HostSockets()) as kernel:
         all_routes = _dump(kernel, GET_ROUTE, _ANY_PROTOCOL)
         routes = [route for route in all_routes if route.header.protocol != COPY]
-        return _described(routes, _rules(kernel, _ALL_PROTOCOLS - {COPY}))
+        return _described(kernel, routes, _rules(kernel, _ALL_PROTOCOLS - {COPY}))
 
 
 def _subnet_routes(kernel: BlockingRequests, addresses: Collection[Address]) -> list[_Entry]:
@@ -143,27 +151,70 @@ def _subnet_routes(kernel: BlockingRequests, addresses: Collection[Address]) -> 
     ]
 
 
-def _described(routes: list[_Entry], rules: list[_Entry]) -> set[str]:
-    described = {_description("route", route) for route in routes}
-    return described | {_description("rule", rule) for rule in rules}
+def _described(kernel: BlockingRequests, routes: list[_Entry], rules: list[_Entry]) -> set[str]:
+    names = _lasting_names(kernel)
+    described = {_description("route", route, _next_hop(route, names)) for route in routes}
+    return described | {_description("rule", rule, _selectors(rule, names)) for rule in rules}
 
 
-def _description(kind: str, entry: _Entry) -> str:
-    """Return a phrase such as "the IPv4 route to 192.0.2.0/24 of table 7"."""
+def _lasting_names(kernel: BlockingRequests) -> dict[int | str, str]:
+    """Return the name of each interface, or of a macvlan's parent, by its index and its name."""
+    links = kernel.listing(all_links(), read_new_link)
+    own_names = {link.number: link.name for link in links}
+    names: dict[int | str, str] = {}
+    for link in links:
+        number = link.lower or link.number
+        name = own_names.get(number) or str(number)  # a parent can be outside this container
+        names[link.number] = name
+        if link.name:
+            names[link.name] = name
+    return names
+
+
+def _next_hop(route: _Entry, names: Mapping[int | str, str]) -> Iterator[str]:
+    """Yield the gateway of a route, or else its interface; nothing if it has several next hops."""
+    if GATEWAY in route.attributes:
+        yield f"via {ip_address(route.attributes[GATEWAY])}"
+    elif INTERFACE in route.attributes:
+        (number,) = NUMBER.unpack(route.attributes[INTERFACE])
+        yield f"dev {names.get(number, number)}"
+
+
+def _selectors(rule: _Entry, names: Mapping[int | str, str]) -> Iterator[str]:
+    """Yield the mark and the interfaces by which a rule selects packets."""
+    attributes = rule.attributes
+    if FWMASK in attributes:  # Linux reports a mask with every mark, but omits a mark of 0
+        (mark,) = NUMBER.unpack(attributes.get(FWMARK, NUMBER.pack(0)))
+        (mask,) = NUMBER.unpack(attributes[FWMASK])
+        yield f"fwmark {mark:#x}" if mask == _WHOLE_MARK else f"fwmark {mark:#x}/{mask:#x}"
+    for keyword, kind in (("iif", INPUT), ("oif", OUTPUT)):
+        if kind in attributes:
+            name = text(memoryview(attributes[kind]))
+            yield f"{keyword} {names.get(name, name)}"
+
+
+def _description(kind: str, entry: _Entry, details: Iterable[str]) -> str:
+    """Return a phrase such as "the IPv4 route to 192.0.2.0/24 dev eth0 of table 7"."""
     header, attributes = entry
     words = [f"the IPv{4 if header.family == socket.AF_INET else 6} {kind}"]
     if RULE_SOURCE in attributes:
-        words.append(f"from {ip_address(attributes[RULE_SOURCE])}/{header.source_prefix}")
+        words.append(f"from {_network(attributes[RULE_SOURCE], header.source_prefix)}")
     if DESTINATION in attributes:
-        words.append(f"to {ip_address(attributes[DESTINATION])}/{header.destination_prefix}")
+        words.append(f"to {_network(attributes[DESTINATION], header.destination_prefix)}")
     elif kind == "route":
         words.append("to default")
+    words += details
     table = header.table
     if TABLE in attributes:  # the header has room only for numbers up to 255
         (table,) = NUMBER.unpack(attributes[TABLE])
     if table not in (0, MAIN):  # 0 is a rule without a table
         words.append(f"of table {table}")
     return " ".join(words)
+
+
+def _network(packed: bytes, prefix: int) -> str:
+    """Return a network without its host bits, which Linux stores in a rule but ignores."""
+    return str(ip_network((packed, prefix), strict=False))
 
 
 def _route_copy(route: _Entry, parents: Mapping[int, int]) -> bytes:
