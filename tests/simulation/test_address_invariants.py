@@ -290,15 +290,15 @@ class EligibilityInvariantTests(ClusterTestCase):
         holding = machine.running_node.parts.reconciler.systems["ip"].holdings[TWO]
         self.patch(holding, "phase", Phase.RELEASING)
 
-    def prepare_failback(self) -> Machine:
-        """Restart a node under manual failback; return its peer, about to hand a resource back."""
+    def prepare_failback(self, stop=Machine.kill, resume=Machine.start) -> Machine:
+        """Interrupt a node under manual failback; return its peer, about to hand back TWO."""
         self.world = self.cluster(system(failback="manual"))
         self.world.start()
         self.world.run(5)
-        self.world["flip"].kill()
+        stop(self.world["flip"])
         self.world.run(5)
         assert_that(self.world["flip1"].held(), equal_to({ONE, TWO}))
-        self.world["flip"].start()
+        resume(self.world["flip"])
         self.world.run(5)
         assert_that(self.world["flip1"].held(), equal_to({ONE, TWO}))
         machine = self.world["flip1"]
@@ -320,6 +320,21 @@ class EligibilityInvariantTests(ClusterTestCase):
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
         assert_that(caught.exception, violation_of("FailbackRespected", rf"{TWO} to flip\b"))
+
+    def test_guard_fault_on_the_owner_does_not_excuse_an_early_failback(self) -> None:
+        machine = self.prepare_failback()
+        machine.kill_guard()
+        with self.assertRaises(Violation) as caught:
+            machine.hook_started(self.call("down", TWO))
+        assert_that(caught.exception, violation_of("FailbackRespected", rf"{TWO} to flip\b"))
+
+    def test_guard_fault_on_a_resumed_peer_does_not_excuse_an_early_failback(self) -> None:
+        machine = self.prepare_failback(stop=Machine.freeze, resume=Machine.thaw)
+        self.world["flip"].kill_guard()
+        with self.assertRaises(Violation) as caught:
+            machine.hook_started(self.call("down", TWO))
+        expected = violation_of("FailbackRespected", rf"{TWO} to flip\b.* 5\.0")
+        assert_that(caught.exception, expected)
 
     def test_undelivered_undrain_does_not_excuse_an_early_failback(self) -> None:
         machine, next_owner = self.prepare_failback(), self.world["flip"]

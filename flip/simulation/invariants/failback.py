@@ -28,7 +28,7 @@ _NodeSystem = tuple[str, str]  # a node's ID and a system's name
 
 
 class _Resume(NamedTuple):
-    """A moment at which a daemon may have resumed from a freeze."""
+    """A moment at which a daemon resumed from a freeze."""
 
     at: float
     voted_down_incarnation: int  # the node's last incarnation that it then knew to be voted down
@@ -63,8 +63,7 @@ class FailbackRespected(Invariant):
     resumes may refute the first failure vote it sees and never learn that there was a quorum of
     votes; in its own view it was never down.
 
-    Two inputs are approximate. Any event of a running daemon's machine counts as a resume
-    (`process_changed`), and a loss counts only once a fault has started or ended in it (`fault`).
+    One input is approximate: a loss counts only once a fault has started or ended in it (`fault`).
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -76,6 +75,7 @@ class FailbackRespected(Invariant):
 
         # The last values seen, which serve only to detect changes.
         self._processes: dict[str, Node] = {}
+        self._was_running: dict[str, bool] = {}
         self._advertised: dict[_NodeSystem, EligibilityState] = {}
         self._penalties: dict[_NodeSystem, int] = {}
 
@@ -112,11 +112,9 @@ class FailbackRespected(Invariant):
         }
 
     def process_changed(self, machine: Machine) -> None:
-        """Record a start as a return, and any other event of a running daemon as a resume.
-
-        The event does not say what has happened, so SIGTERM, and a guard that is killed, frozen or
-        resumed, replace the last resume too.
-        """
+        """Record a daemon's start or resume; SIGTERM and the events of a guard are neither."""
+        was_running = self._was_running.get(machine.id, False)
+        self._was_running[machine.id] = machine.running
         node = machine.node
         if node is None or not machine.running:
             return
@@ -129,7 +127,7 @@ class FailbackRespected(Invariant):
             for name in machine.config.systems:
                 if self._advertised.pop((machine.id, name), None) is EligibilityState.RETURNED:
                     self._wait_ended[machine.id, name] = self.world.now  # the wait may have ended
-        else:
+        elif not was_running:
             self._resumes[machine.id] = _Resume(
                 self.world.now, machine.beliefs.voted_down_incarnation
             )
