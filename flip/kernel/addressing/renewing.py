@@ -1,4 +1,4 @@
-"""Fast paths for many addresses, which `flip.kernel.addressing.changes` tries first.
+"""Fast paths for many addresses, which `changes` and `batches` in this package try first.
 
 In a *bulk change* of IPv4 /32 addresses, only the first is planned, and its request is copied for
 the rest. A *renewal* sets the lifetimes of the same addresses again and again, so its messages are
