@@ -1,24 +1,17 @@
 """Runs `alive`, `down` and `check` for VIPs without spawning a process.
 
 All calls made within one event-loop iteration reach the kernel as one batch, so a thousand
-addresses fail over at once.
+addresses fail over at once. Each `alive` or `down` becomes a *job*, which passes three steps:
 
-Each call becomes a job, which waits for the next `_flush`. That computes the changes of all jobs
-and sends them, and `_applied` handles the results.
+1. `run_all` queues it.
+2. `_flush` computes the address changes of all queued jobs, and sends them.
+3. `_applied` records the kernel's results, announces the new addresses, and finishes the jobs.
 
-`down` removes an address according to the first of these rules that applies (R4)::
+Finishing a job can run its caller's callbacks, which may call the provider again. That is safe,
+because `_flush` first takes its jobs out of the queue, and a new job waits for the next `_flush`.
 
-    another data point holds it                                  leave it
-    this run or the previous one has tried to acquire its data
-    point, and has not released it since                         remove it, whoever added it
-    it has flip's mark (since Linux 5.18) or label, or this
-    run has added it                                             remove it
-    otherwise                                                    leave it, and log a warning
-
-The same IP on another interface, or with another prefix length, is a *stale copy*. Both `alive` and
-`down` remove it, but only if `_is_recognized` shows that it is flip's.
-
-A *cohost* is another node on the same host.
+`flip.addresses.provenance` decides which addresses may be removed. A *point* is a pair of a system
+and a data point, and a *cohost* is another node on the same host.
 """
 
 from __future__ import annotations
@@ -26,15 +19,14 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass
-from errno import ENODEV, ETIME
-from typing import Protocol
+from errno import ETIME
+from typing import NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from flip.addresses.detection import NOWHERE
+from flip.addresses.jobs import AddressJob, CallBatch, describe_errors, errors_by_job, succeed_all
 from flip.addresses.lifetimes import Lifetimes, Terms
 from flip.addresses.maintainer import roll_back
 from flip.addresses.managed import (
@@ -43,12 +35,11 @@ from flip.addresses.managed import (
     ManagedAddresses,
     ManagedPoint,
     assignment,
-    default_label,
 )
+from flip.addresses.provenance import AddressProvenance
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
-from flip.kernel.capabilities import marks
-from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, is_copy, is_link_local
+from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 from flip.log import Logger
 from flip.programs.call import HookCall, HookResult
 from flip.timers import Timers
@@ -106,48 +97,32 @@ class _Announcer(Protocol):
     def announce(self, points: Sequence[ManagedPoint]) -> None: ...
 
 
-class _Batch:
-    """A batch of calls whose results are delivered together."""
+class _Successes(NamedTuple):
+    """The jobs of one flush that have succeeded, and the data points that they have acquired."""
 
-    def __init__(self, count: int, began: float) -> None:
-        self.done: Deferred[Results] = Deferred()
-        self.began = began
-        self._results: Results = [HookResult(duration=0.0)] * count  # placeholders
-        self._left = count
-
-    def end(self, place: int, result: HookResult | HookFailed) -> None:
-        self._results[place] = result
-        self._left -= 1
-        if not self._left:
-            self.done.callback(self._results)
-
-
-@dataclass(slots=True, eq=False)
-class _Job:
-    """A call in progress."""
-
-    call: HookCall
-    point: Point
-    assignment: Assignment
-    batch: _Batch
-    place: int  # index within its batch
-    ends: float | None = None  # when the requested lifetime ends; None: never
-    changes: Sequence[AddAddress | RemoveAddress] = ()
-    before: Sequence[Address] = ()  # addresses that were already present, which a rollback leaves
-
-    def fail(self, reason: str) -> None:
-        self.batch.end(self.place, HookFailed(reason))
+    jobs: list[AddressJob]
+    acquired: list[ManagedPoint]
 
 
 class AddressProvider:
     """A `flip.programs.runner.Provider` that adds and removes the addresses of data points.
 
+    `open` and `stop` set the state:
+
+    | state | `ready` | `_refusal` | queued jobs |
+    |---|---|---|---|
+    | before the first `open` | False | None | wait |
+    | after `open()` | True | None | are sent to the kernel |
+    | after `open(refusal)` or `stop` | False | the reason | fail, unless nothing is to be removed |
+
+    :param managed: the data points that this node holds. Other parts renew and restore their
+        addresses, so a data point is added after its `alive`, and forgotten before its `down`.
+    :param lifetimes: computes the lifetimes of addresses from their leases.
     :param recorded: the data points that the previous run held, according to the journal.
     :param batch: returns a context in which the journal writes of many results become one.
     :param acquired: called with newly acquired data points.
     :param config_of: returns the config of a call, with the detected interface if it names none.
-    :ivar ready: whether the kernel is available. Calls are queued until the first `open`. After
-        that they run if this is true, and otherwise fail with `_refusal`.
+    :ivar ready: whether the kernel is available.
     :ivar cohosts: returns the config with which each cohost acquires a data point, by node.
         `flip.addresses.service` sets it.
     """
@@ -174,12 +149,10 @@ class AddressProvider:
         self._managed = managed
         self._lifetimes = lifetimes
         self._announcer = announcer
-        self._touched_points = set(recorded)  # those for which flip may have added addresses
-        self._added: set[Address] = set()  # by this run; there is no mark before Linux 5.18
-        self._link_local: dict[Address, Point] = {}  # every one that this run has added
+        self._provenance = AddressProvenance(kernel, managed, recorded, self._of_cohosts)
         self._journal_batch = batch
         self._refusal: str | None = None  # why all calls fail at present
-        self._jobs: list[_Job] = []
+        self._jobs: list[AddressJob] = []  # the queue for the next `_flush`
         self._timers = Timers(clock)
 
     def open(self, refusal: str | None = None) -> None:
@@ -192,7 +165,7 @@ class AddressProvider:
         """Stop, and fail the queued calls."""
         self.ready = False
         self._refusal = "address: flip is shutting down"
-        self._timers.clear()  # not `stop`: later calls must be refused too
+        self._timers.clear()  # not `stop`: later calls need a timer, to be refused too
         self._flush()
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
@@ -204,17 +177,17 @@ class AddressProvider:
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
         """Run several calls; fire with the result or error of each."""
-        batch = _Batch(len(calls), self._clock.seconds())
+        batch = CallBatch(len(calls), self._clock.seconds())
         links = self._kernel.links()
         for place, call in enumerate(calls):
             try:
                 parsed = self._assignment(call)
             except HookFailed as error:
-                batch.end(place, _invalid_call_result(call, error))
+                batch.finish(place, _invalid_call_result(call, error))
                 continue
-            job = _Job(call, (call.system, call.datum), parsed, batch, place)
+            job = AddressJob(call, (call.system, call.datum), parsed, batch, place)
             if parsed.interface not in links and self._waits_for_interface(job):
-                batch.end(place, HookResult(duration=0.0))
+                batch.finish(place, HookResult(duration=0.0))
             else:
                 self._jobs.append(job)
         if self.ready or self._refusal is not None:  # otherwise the jobs wait for `open`
@@ -240,7 +213,7 @@ class AddressProvider:
     def _assignment(self, call: HookCall) -> Assignment:
         return assignment(call.members, self._config_of(call))
 
-    def _waits_for_interface(self, job: _Job) -> bool:
+    def _waits_for_interface(self, job: AddressJob) -> bool:
         """Return whether a job is an `alive` for a held data point, given a missing interface.
 
         Such a job succeeds: the addresses are restored when the interface returns, and until then
@@ -264,87 +237,86 @@ class AddressProvider:
             self._timers.ensure(0, self._flush)
 
     def _flush(self) -> None:
+        """Take all jobs out of the queue, and either refuse them or send them to the kernel."""
         jobs = self._jobs
         self._jobs = []
         if self._refusal is not None:
             self._refuse(jobs, self._refusal)
             return
-        now = self._clock.seconds()
-        present = self._kernel.addresses()
-        self._lifetimes.update_sharing(now)
-        prepared = []
-        terms = self._lifetimes.terms(now)
-        for job in jobs:
-            try:
-                self._prepare(job, now, terms, present)
-            except HookFailed as error:
-                job.batch.end(job.place, error)
-            else:
-                prepared.append(job)
-        changes = [change for job in prepared for change in job.changes]
+        prepared = self._prepare_all(jobs)
         if prepared:
-            self._kernel.apply(changes).addCallbacks(
-                lambda errors: self._applied(prepared, errors),
-                lambda failure: self._fail_all(prepared, f"address: {failure.getErrorMessage()}"),
-            ).addErrback(
-                lambda failure: _log.failure(
-                    "addresses: unexpected error while processing results", failure
-                )
-            )
+            self._send(prepared)
 
-    def _refuse(self, jobs: list[_Job], reason: str) -> None:
+    def _send(self, jobs: list[AddressJob]) -> None:
+        applied = self._kernel.apply(_changes_of(jobs))
+        applied.addCallbacks(
+            lambda errors: self._applied(jobs, errors),
+            lambda failure: self._fail_all(jobs, f"address: {failure.getErrorMessage()}"),
+        ).addErrback(
+            lambda failure: _log.failure(
+                "addresses: unexpected error while processing results", failure
+            )
+        )
+
+    def _refuse(self, jobs: list[AddressJob], reason: str) -> None:
         """Fail jobs, except releases of absent addresses, which need no kernel change."""
-        absent = [job for job in jobs if job.call.event == "down" and self._is_gone(job)]
+        absent = [job for job in jobs if job.call.event == "down" and self._provenance.is_gone(job)]
         with self._journal_batch():
             for job in absent:
                 self._managed.forget(job.point)
-                job.batch.end(job.place, HookResult(duration=0.0))
+                job.finish(HookResult(duration=0.0))
         self._fail_all([job for job in jobs if job not in absent], reason)
 
-    def _is_gone(self, job: _Job) -> bool:
-        """Return whether none of flip's addresses for a job remain on this host."""
-        if not self._kernel.links():  # not even the loopback: the dump never succeeded
-            return job.point not in self._touched_points
-        present = self._kernel.addresses()
-        here = [address for address in job.assignment.addresses if address in present]
-        return not (
-            any(self._may_remove(job, address, present) for address in here)
-            or self._stale_copies(job)
-        )
+    def _prepare_all(self, jobs: list[AddressJob]) -> list[AddressJob]:
+        """Compute the changes of jobs, and return the jobs that can be sent.
 
-    def _prepare(
-        self, job: _Job, now: float, terms: Callable[[Point], Terms], present: Collection[Address]
-    ) -> None:
-        """Compute the address changes for a job: additions for `alive`, and removals for `down`.
-
-        :raises HookFailed: its interface is not detected, or its lease ends too soon.
+        The others fail here: their interface is not detected, or their lease ends too soon.
         """
-        job.assignment = self._assignment(job.call)  # its interface may have been detected since
-        if job.call.event == "alive":
-            self._prepare_alive(job, now, terms(job.point), present)
-        else:
-            self._prepare_down(job, present)
+        now = self._clock.seconds()
+        present = self._kernel.addresses()
+        self._lifetimes.update_sharing(now)  # decides which systems share one lifetime
+        terms_of = self._lifetimes.terms(now)
+        prepared = []
+        for job in jobs:
+            try:
+                job.assignment = self._assignment(job.call)  # the interface may have been detected
+                if job.call.event == "alive":
+                    self._prepare_alive(job, now, terms_of(job.point), present)
+                else:
+                    self._prepare_down(job, present)
+            except HookFailed as error:
+                job.finish(error)
+            else:
+                prepared.append(job)
+        return prepared
 
     def _prepare_alive(
-        self, job: _Job, now: float, terms: Terms, present: Collection[Address]
+        self, job: AddressJob, now: float, terms: Terms, present: Collection[Address]
     ) -> None:
-        """Compute the additions, and record that the addresses may exist from now on."""
+        """Compute the additions, and record that the addresses may exist from now on.
+
+        :param terms: the lifetime in seconds, the time by which it must end, and the address whose
+            lifetime is shared. Each may be None.
+        """
         addresses = job.assignment.addresses
-        valid, by, anchor = terms
-        job.ends = None if valid is None else now + valid
+        lifetime, deadline, anchor = terms
+        job.ends = None if lifetime is None else now + lifetime
         if job.call.undo is not None:  # a failure is to be rolled back
-            job.before = [address for address in addresses if address in present]
-        job.changes = job.assignment.additions(valid, by, anchor)
-        self._touched_points.add(job.point)
+            job.already_present = [address for address in addresses if address in present]
+        job.changes = job.assignment.additions(lifetime, deadline, anchor)
+        self._provenance.note_attempt(job.point)
         for address in addresses:  # not `any`, which is slower for thousands of jobs
             if self._kernel.places(address.ip):  # rare: the IP is already on this host
-                job.changes = [*self._wrongly_labelled(job), *job.changes, *self._stale_copies(job)]
+                # Stale copies go last, so that they serve until the new address exists.
+                job.changes = [
+                    *self._wrongly_labelled(job),
+                    *job.changes,
+                    *self._provenance.stale_copies(job),
+                ]
                 break
-        for address in addresses:
-            if is_link_local(address.ip):
-                self._link_local[address] = job.point
+        self._provenance.note_link_local(job)
 
-    def _prepare_down(self, job: _Job, present: Collection[Address]) -> None:
+    def _prepare_down(self, job: AddressJob, present: Collection[Address]) -> None:
         """Stop holding a data point, and compute the removals."""
         addresses = job.assignment.addresses
         # If this run never held the data point, its clients have already moved elsewhere.
@@ -353,43 +325,11 @@ class AddressProvider:
         ours = [
             RemoveAddress(address, resets)
             for address in addresses
-            if self._may_remove(job, address, present)
+            if self._provenance.may_remove(job, address, present)
         ]
-        job.changes = [*ours, *self._stale_copies(job)]
+        job.changes = [*ours, *self._provenance.stale_copies(job)]
 
-    def _may_remove(self, job: _Job, address: Address, present: Collection[Address]) -> bool:
-        """Return whether `down` may remove an address, by the module's rules; warn if foreign."""
-        owner = self._managed.owner(address)
-        if owner is not None and owner.point != job.point:
-            return False
-        if job.point in self._touched_points:
-            return True
-        if address not in present:
-            return False
-        ours = self._is_recognized(job, address)
-        if not ours:
-            _log.warn(
-                "{system}: {address} is present, but this node does not hold it and flip did not"
-                " add it; leaving it in place",
-                system=job.call.system,
-                address=address,
-            )
-        return ours
-
-    def _is_recognized(self, job: _Job, address: Address) -> bool:
-        """Return whether a present address has flip's mark or label, or is known to be flip's."""
-        assigned = self._kernel.addresses()[address]
-        parsed = job.assignment
-        label = parsed.label or default_label(address.interface)
-        has_flips_label = assigned.label and assigned.label == label
-        if assigned.marked or address in self._added or has_flips_label:
-            return True
-        # The state database has no detected interface, so a previous run may have used any.
-        recorded = job.point in self._touched_points and _lacks_only_interface(parsed, address)
-        # Where the kernel has marks, their absence shows that the address is not flip's.
-        return recorded and address.interface != "lo" and not marks()
-
-    def _wrongly_labelled(self, job: _Job) -> list[RemoveAddress]:
+    def _wrongly_labelled(self, job: AddressJob) -> list[RemoveAddress]:
         """Return removals for addresses with an unwanted label, which Linux cannot take off."""
         present = self._kernel.addresses()
         parsed = job.assignment
@@ -401,27 +341,6 @@ class AddressProvider:
             if address in present and present[address].label
         ]
 
-    def _stale_copies(self, job: _Job) -> list[RemoveAddress]:
-        """Return removals for flip's stale copies of a job's addresses that no data point holds.
-
-        These remain when an earlier configuration had a different prefix length or interface, or
-        when the interface was renamed while flip was not running. A link-local address on another
-        link is a different VIP, unless this data point was last added there.
-        """
-        links = self._kernel.links()
-        interface = job.assignment.interface
-        copies = [
-            place
-            for address in job.assignment.addresses
-            for place in self._kernel.places(address.ip)
-            if place not in job.assignment.addresses
-            and self._managed.owner(place) is None
-            and self._is_recognized(job, place)
-            and (is_copy(place, interface, links) or self._link_local.get(place) == job.point)
-        ]
-        theirs = self._of_cohosts(job.call) if copies else ()
-        return [RemoveAddress(place) for place in copies if place not in theirs]
-
     def _of_cohosts(self, call: HookCall) -> set[Address]:
         """Return a call's addresses as the other nodes on this host add them."""
         addresses: set[Address] = set()
@@ -432,89 +351,62 @@ class AddressProvider:
                 )
         return addresses
 
-    def _applied(self, jobs: list[_Job], errors: list[AddressError | None]) -> None:
+    def _applied(self, jobs: list[AddressJob], errors: list[AddressError | None]) -> None:
         """Record and deliver the results of jobs; `errors` has one entry for each change."""
         now = self._clock.seconds()
-        offset = 0
-        acquired: list[ManagedPoint] = []
-        done: list[_Job] = []
-        has_errors = any(errors)
-        if not has_errors:  # the common case, which needs no errors by job
-            self._note_added([change for job in jobs for change in job.changes], errors)
+        successes = _Successes(jobs=[], acquired=[])
         with self._journal_batch():
-            for job in jobs:
-                if has_errors:
-                    job_errors = errors[offset : offset + len(job.changes)]
-                    offset += len(job.changes)
-                    self._note_added(job.changes, job_errors)
-                    if self._fail_on_errors(job, job_errors):
-                        continue
-                if job.call.event == "down":
-                    self._touched_points.discard(job.point)
-                else:
-                    acquired.append(ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends)))
-                    self._managed.add(acquired[-1])
-                done.append(job)
-            self._announcer.announce(acquired)  # first, because the outage lasts until then
-            results = {  # the jobs of a batch share one result
-                batch: HookResult(now - batch.began) for batch in {job.batch for job in done}
-            }
-            for job in done:
-                job.batch.end(job.place, results[job.batch])
-        self._acquired([held.point for held in acquired])
+            if any(errors):
+                for job, job_errors in errors_by_job(jobs, errors):
+                    self._provenance.note_results(job.changes, job_errors)
+                    fatal_errors = job.fatal_errors(job_errors)
+                    if fatal_errors:
+                        self._roll_back(job, fatal_errors)
+                        job.fail(describe_errors(fatal_errors))
+                    else:
+                        self._record_success(job, successes)
+            else:  # the common case, which is faster without splitting `errors`
+                self._provenance.note_results(_changes_of(jobs), errors)
+                for job in jobs:
+                    self._record_success(job, successes)
+            # Announce before the callers' callbacks run, because the outage lasts until then.
+            self._announcer.announce(successes.acquired)
+            succeed_all(successes.jobs, now)
+        self._acquired([held.point for held in successes.acquired])
 
-    def _note_added(
-        self, changes: Sequence[AddAddress | RemoveAddress], errors: Sequence[AddressError | None]
-    ) -> None:
-        """Update `_added` with the changes that have succeeded."""
-        for change, error in zip(changes, errors, strict=True):
-            if error is not None:
-                continue
-            if isinstance(change, AddAddress):
-                self._added.add(change.address)
-            else:
-                self._added.discard(change.address)
+    def _record_success(self, job: AddressJob, successes: _Successes) -> None:
+        """Record a data point as released or held, and add its job to `successes`."""
+        if job.call.event == "down":
+            self._provenance.note_release(job.point)
+        else:
+            held = ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends))
+            self._managed.add(held)
+            successes.acquired.append(held)
+        successes.jobs.append(job)
 
-    def _fail_on_errors(self, job: _Job, errors: Sequence[AddressError | None]) -> bool:
-        """Fail and roll back a job if any of its errors matters; return whether it failed."""
-        failed = {
-            change.address: error
-            for change, error in zip(job.changes, errors, strict=True)
-            if error is not None and _fails_job(job, change, error)
-        }
-        if not failed:
-            return False
-        if any(error.errno == ETIME for error in failed.values()):  # too late for its deadline
+    def _roll_back(self, job: AddressJob, errors: Mapping[Address, AddressError]) -> None:
+        """Remove the addresses that must not remain after a job has failed with `errors`."""
+        addresses = job.assignment.addresses
+        missed_deadline = any(error.errno == ETIME for error in errors.values())
+        if missed_deadline:  # an address may outlive its lease
             self._managed.forget(job.point)
-            self._remove(job.assignment.addresses)
-        elif job.call.undo is not None:  # the caller wants a failure rolled back
-            not_added = failed.keys() | job.before  # refused, or present before this job
-            self._remove(
-                address for address in job.assignment.addresses if address not in not_added
-            )
-        job.fail(
-            "address: " + "; ".join(_describe(address, error) for address, error in failed.items())
-        )
-        return True
+            unwanted = list(addresses)
+        elif job.call.undo is not None:  # the caller wants all of a group's addresses or none
+            not_added = errors.keys() | job.already_present
+            unwanted = [address for address in addresses if address not in not_added]
+        else:
+            return
+        self._provenance.note_rollback(unwanted)
+        roll_back(self._kernel, unwanted)
 
-    def _remove(self, addresses: Iterable[Address]) -> None:
-        """Remove addresses as a rollback, independently of any job."""
-        undone = list(addresses)
-        self._added.difference_update(undone)
-        roll_back(self._kernel, undone)
-
-    def _fail_all(self, jobs: list[_Job], reason: str) -> None:
+    def _fail_all(self, jobs: list[AddressJob], reason: str) -> None:
         with self._journal_batch():
             for job in jobs:
                 job.fail(reason)
 
 
-def _lacks_only_interface(parsed: Assignment, address: Address) -> bool:
-    """Return whether a data point has an address's IP and prefix length, but no known interface.
-
-    The config of such a `down` names the placeholder `NOWHERE`.
-    """
-    return address._replace(interface=NOWHERE) in parsed.probed
+def _changes_of(jobs: Iterable[AddressJob]) -> list[AddAddress | RemoveAddress]:
+    return [change for job in jobs for change in job.changes]
 
 
 def _only_result(results: Results) -> HookResult:
@@ -530,20 +422,3 @@ def _invalid_call_result(call: HookCall, error: HookFailed) -> HookResult | Hook
         return error
     _log.warn("{error}; flip never added this address, so there is nothing to remove", error=error)
     return HookResult(duration=0.0)
-
-
-def _fails_job(job: _Job, change: AddAddress | RemoveAddress, error: AddressError) -> bool:
-    """Return whether an error means that the job has failed.
-
-    A missing interface has no address to remove, and a newly added address works even if a stale
-    copy could not be removed.
-    """
-    if isinstance(change, AddAddress):
-        return True
-    return job.call.event == "down" and error.errno != ENODEV
-
-
-def _describe(address: Address, error: AddressError) -> str:
-    """Return an error's details, prefixed with the address unless they already start with it."""
-    details = error.details
-    return details if details.startswith(str(address)) else f"{address}: {details}"

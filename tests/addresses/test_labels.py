@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to
 
-from flip.addresses import provider
+from flip.addresses import provenance
 from flip.addresses.detection import NOWHERE
 from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
 from tests.addresses.case import ProviderCase
@@ -16,7 +16,7 @@ class UnlabelledTests(ProviderCase):
 
     def setUp(self):
         super().setUp()
-        self.patch(provider, "marks", lambda: False)
+        self.patch(provenance, "marks", lambda: False)
 
     def test_address_is_added_without_a_label(self):
         self.run_call("alive", VIP, label=False)
@@ -57,7 +57,7 @@ class UnlabelledTests(ProviderCase):
         assert_that(set(self.kernel.places(RECORDED)), equal_to(others))
 
     def test_unmarked_address_is_kept_on_a_kernel_with_marks(self):
-        self.patch(provider, "marks", lambda: True)
+        self.patch(provenance, "marks", lambda: True)
         self.kernel.add(on(RECORDED))
         self.run_call("down", RECORDED, label=False, interface=NOWHERE)
         assert_that(self.kernel.ips(), equal_to([RECORDED]))
