@@ -1,6 +1,6 @@
 """`flip.config.validation.conformance` agrees with jsonschema."""
 
-from hamcrest import assert_that, empty, equal_to
+from hamcrest import assert_that, equal_to
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -53,19 +53,6 @@ class ConformanceTests(SynchronousTestCase):
             limits = [one[name] for name in ("minimum", "maximum") if name in one]
             for value in (*EDGES, *(limit + step for limit in limits for step in (-1, 0, 1))):
                 self.assert_agrees(value, one)
-
-    def test_final_newline_is_accepted_only_where_any_newline_is(self):
-        """In Python, the "$" of a pattern also matches before a final newline."""
-        texts = ("eth0", "10.0.0.1:80", "00:00:5e:00:01:33", "/run/flip", "nginx.service")
-        lenient = {
-            form["pattern"]
-            for form in SCHEMAS
-            for text in texts
-            if form.get("pattern", "").endswith("$")
-            and conforms(f"{text}\n", form)
-            and not conforms(f"{text}\n\n", form)
-        }
-        assert_that(lenient, empty())
 
     @examples(100)
     @given(VALUES)

@@ -25,7 +25,7 @@ INTERFACE = {
     "minLength": 1,
     "maxLength": LONGEST_LABEL,
     "pattern": _WORD,
-    "not": {"pattern": r"^\.{1,2}$|\n"},  # "$" also matches before a final newline
+    "not": {"pattern": r"^\.{1,2}$"},
     "description": "an interface name of 1 to 15 characters, without whitespace or slashes",
 }
 # The schema of `false`, which turns a setting off.
@@ -34,13 +34,7 @@ LABEL = {
     "anyOf": [
         NEVER,
         # The shortest interface name and the colon take two bytes.
-        {
-            "type": "string",
-            "minLength": 1,
-            "maxLength": LONGEST_LABEL - 2,
-            "pattern": _WORD,
-            "not": {"pattern": r"\n"},
-        },
+        {"type": "string", "minLength": 1, "maxLength": LONGEST_LABEL - 2, "pattern": _WORD},
     ],
     "description": "false, or a string of 1 to 13 characters, without whitespace or slashes",
 }

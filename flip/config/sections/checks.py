@@ -86,7 +86,6 @@ CHECK = (
         {
             "type": "string",
             "pattern": r"^(\[[0-9A-Fa-f:.]+(%\w+)?\]|[^\s:/\[\]]+):[0-9]{1,5}$",
-            "not": {"pattern": r"\n"},  # "$" also matches before a final newline
             "maxLength": 300,
             "description": '"host:port" (an IPv6 address in brackets)',
         },

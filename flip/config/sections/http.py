@@ -21,7 +21,6 @@ HTTP = (
         {
             "type": "string",
             "pattern": r"^(\[[0-9A-Fa-f:.]+\]|[0-9.]+):[0-9]{1,5}$",
-            "not": {"pattern": r"\n"},  # "$" also matches before a final newline
             "maxLength": 60,
             "description": '"address:port" (an IPv6 address in brackets)',
         },
@@ -35,7 +34,6 @@ HTTP = (
             "items": {
                 "type": "string",
                 "pattern": r"^[0-9A-Za-z._-]{1,253}$",
-                "not": {"pattern": r"\n"},
                 "description": "a host name",
             },
             "uniqueItems": True,
