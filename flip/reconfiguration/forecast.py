@@ -1,93 +1,83 @@
 """Works out on one host what a change would mean there, without applying it.
 
-Each host that is asked to review a change calls `foresee`. That inspects the host in a thread,
-tries the health checks that have no result yet, and combines both with the node's history. The
-`Forecast` has an `Outlook` for each system: the eligibility that the node would gossip, and the
-obstacles to acquiring data points. The reviewing node runs the placement on them (`prediction.py`).
+Each host that is asked to review a change calls `foresee`, and sends the `Forecast` to the
+reviewing node, which runs the placement on all of them (`prediction.py`). There are four steps:
 
-The forecast must match what the node then does (law L2), so it mirrors the live eligibility rules.
-A change to one of these needs the same change here:
+1. `_inspect` reads the host in a thread, and returns `Findings`.
+2. `failing_checks` finds the health checks that would fail.
+3. `_Exclusions` lists the causes that would make the node ineligible for each system.
+4. `_Forecaster` makes an `Outlook` for each system: the state and penalty that the node would
+   gossip, and the obstacles to serving single data points (`forecast_obstacles.py`).
 
-- `_exclusions` mirrors the parts that call `Eligibility.add`, and names each of them.
-- `_advertised` mirrors `Eligibility.declare` in `reconciler/eligibility.py`.
-- `_failback_health` mirrors the `OwnHealth` that `reconciler/failback.py` gives its state machine.
+Nothing here changes the node, so a mistake gives a wrong preview, or wrongly refuses or allows a
+change. The forecast must match what the node then does (law L2): a new `ExclusionCause` needs a row
+in the table of `_Exclusions`, and a change to the gossiped state needs the same change in
+`_Standing`. `tests.laws` and `tests.reconfiguration.test_prediction` compare previews with reality.
 
-A *host setting* is a setting or a missing route that keeps a host's VIPs from answering.
+`before` is the active configuration and `after` the new one; `name` is always that of a system.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
-from twisted.internet import defer
-from twisted.internet.defer import Deferred, gatherResults, maybeDeferred
-from twisted.python.failure import Failure
+from twisted.internet.defer import Deferred
 
-from flip.addresses.detection import vips_of
-from flip.checks.check import CheckResults
-from flip.checks.prober import Prober, is_unanswered
+from flip.checks.prober import Prober
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.host import HostAccess
-from flip.errors import CheckFailed, CheckTimedOut
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
-from flip.reconciler.acquisitions import acquisition, carries_over, outdated
 from flip.reconciler.eligibility import Exclusion
-from flip.reconciler.system import SystemReconciler
+from flip.reconfiguration.forecast_checks import FailingCheck, disqualifies, failing_checks
+from flip.reconfiguration.forecast_obstacles import (
+    ALL_DATA,
+    dormant_data,
+    held_data,
+    interface_obstacles,
+    is_release_failing,
+    run_times,
+    start_obstacle,
+)
 from flip.reconfiguration.inspection import (
-    DOWN,
-    MISSING,
     InterfaceFault,
     detected_systems,
     interface_faults,
     new_unit_hazards,
+    outdated_data,
     survey_units,
+    unreleasable_systems,
     untried_checks,
     with_units,
 )
 from flip.units.findings import Survey
-from flip.wire.claims import Phase
 from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause, setting_penalty
 from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Unservable
 
 PROBE_LIMIT = 7.0  # seconds; the whole exchange with the reviewer must end within 10
 NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)  # apply to every system
-_ALL_DATA: tuple[str, ...] = ()  # as the `data` of an `Impediment`: every data point of the system
 
-
-class _FailedCheck(NamedTuple):
-    reason: str
-    silent: bool = False  # a role check would get no answer
-    timed_out: bool = False
-
-
-class _Health(NamedTuple):
-    """A node's standing in a system, apart from drains, failback and host settings."""
-
-    state: EligibilityState
-    penalty: int
-    reason: str  # for `state`
-
-
-FailedChecks = Mapping[tuple[str, Check], _FailedCheck]  # by system and check
+FailedChecks = Mapping[tuple[str, Check], FailingCheck]  # by system and check
 
 
 class Findings(NamedTuple):
     """The state of the host, compared with the active and the new configuration.
 
-    :ivar faults_before: the faults under the active configuration; `faults` under the new one.
+    :ivar faults_before: the faults of interfaces under the active configuration.
+    :ivar faults: those under the new one.
     :ivar outdated: by system, the data points that the node releases because their settings change.
-    :ivar links: the result of `HostAccess.interfaces`; None if no check needs it.
+    :ivar links: the problem of each interface, or None if it has none; None without a link check.
     :ivar subnets: the attached subnets that contain the node's address, if a system has routes.
     :ivar unreleasable: the systems whose `down` program is gone, and would have no replacement.
     :ivar address_error: why this process may not manage addresses, if it needs to.
     :ivar watchdog_problems: by system, why the watchdog device cannot protect it.
-    :ivar hazards: the new warnings about units, each with its system.
+    :ivar units: the state of the new configuration's systemd units.
+    :ivar hazards: the new warnings about units, as pairs of system and text.
     """
 
     faults_before: Sequence[InterfaceFault]
@@ -118,28 +108,32 @@ async def foresee(
     before = parts.config
     after = loaded.config
     findings: Findings = await in_thread(_inspect, host, before, after)
-    failed = await _failing_checks(parts, after, findings, prober)
-    unservable = [
-        Unservable(fault.system, fault.interface, fault.reason) for fault in findings.faults
-    ]
+    failed = await failing_checks(parts, after, findings.links, prober, PROBE_LIMIT)
+    unservable = tuple(_unservable(before, after, findings, failed))
+    return unservable, _Forecaster(parts, loaded, findings, failed).forecast()
+
+
+def _unservable(
+    before: Config, after: Config, findings: Findings, failed: FailedChecks
+) -> Iterator[Unservable]:
+    """Yield each fault of an interface, and for each system the first new check that fails.
+
+    A check counts only if its failure on all nodes would release the system's data points.
+    """
+    for fault in findings.faults:
+        yield Unservable(fault.system, fault.interface, fault.reason)
     for name in after.me.systems:
-        untried = untried_checks(before, after.systems[name])
-        decisive = [check for check in untried if _disqualifies(check, failed.get((name, check)))]
-        if decisive:
-            unservable.append(Unservable(name, "", f"the new {decisive[0].title} fails"))
-    return tuple(unservable), _Forecaster(parts, loaded, findings, failed).forecast()
-
-
-def _disqualifies(check: Check, failure: _FailedCheck | None) -> bool:
-    """Return whether a check fails, and makes the node ineligible instead of adding a penalty."""
-    return failure is not None and check.demotion(timed_out=failure.timed_out) is None
+        for check in untried_checks(before, after.systems[name]):
+            if disqualifies(check, failed.get((name, check))):
+                yield Unservable(name, interface="", reason=f"the new {check.title} fails")
+                break
 
 
 def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
     """Collect what the forecast needs from the host; this blocks."""
     old = _detected(host, before)
     new = _detected(host, after)
-    released = _released(before, after, old, new)
+    released = outdated_data(before, after, old, new)
     systems = new.values()
     checks_links = any(check.kind == "link" for system in systems for check in system.checks)
     uses_provider = any(system.provider for system in systems)
@@ -151,7 +145,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         links=host.interfaces() if checks_links else None,
         address_error=host.address_error() if uses_provider else None,
         subnets=() if subnets is None else tuple(subnets.around(after.me.ip)),
-        unreleasable=_unreleasable(host, before, after),
+        unreleasable=unreleasable_systems(host, before, after),
         units=survey_units(host, with_units(after)),
         hazards=new_unit_hazards(host, before, after),
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
@@ -168,227 +162,334 @@ def _has_routes(config: Config) -> bool:
     return any(system.addressing and system.addressing.routes_and_rules for system in systems)
 
 
-def _released(
-    before: Config, after: Config, old: Mapping[str, System], new: Mapping[str, System]
-) -> dict[str, tuple[str, ...]]:
-    """Return, by system, the data points that this node releases because their settings change.
+def _own_systems(config: Config) -> dict[str, System]:
+    """Return the systems of which this node is a server, by name."""
+    return {name: config.systems[name] for name in config.me.systems}
 
-    :param old: the result of `_detected` for `before`, as `new` is for `after`.
+
+class _Excluded(NamedTuple):
+    """One reason why the node would be ineligible for a system."""
+
+    cause: ExclusionCause
+    message: str
+
+
+class _Exclusions:
+    """Lists why this node would be ineligible for a system of the new configuration.
+
+    Each cause has a module that imposes it on a running node, and a method that forecasts it:
+
+    =========================  ================================  ====================
+    cause                      imposed by                        forecast by
+    =========================  ================================  ====================
+    LINK                       addresses/links.py                `_for_interfaces`
+    CHECK, STANDBY, NO_ANSWER  checks/check.py                   `_for_checks`
+    BARRED                     reconciler/roles.py               `_for_checks`
+    PROGRAM                    reconfiguration/reload.py         `_for_programs`
+    NO_WATCHDOG                reconciler/fence_supervisor.py    `_for_watchdog`
+    UNITS                      monitoring/unit_watch.py          `_for_units`
+    KERNEL                     addresses/service.py              `_for_provider`
+    =========================  ================================  ====================
+
+    Causes that only the node's history shows, such as a quarantine, are carried over by `_lasting`.
+    Drains and host settings are part of `_Standing`, and the reviewing node applies failback.
     """
-    detects_interfaces = any(vips_of(config.systems.values()) for config in (before, after))
-    released = {}
-    for name, former in old.items():
-        data = outdated(before.systems[name], after.systems[name] if name in new else None)
-        if name in new and former.provider and new[name].provider and detects_interfaces:
-            data |= outdated(former, new[name])  # the address leaves its detected interface
-        if data:
-            released[name] = tuple(sorted(data))
-    return released
-
-
-def _unreleasable(host: HostAccess, before: Config, after: Config) -> frozenset[str]:
-    """Return the exclusive systems that change from hooks to the provider, and lack `down` here.
-
-    The lease watchdog releases what the hooks have acquired, and it can only run programs.
-    """
-    converted = [
-        name
-        for name in before.me.systems
-        if before.systems[name].exclusive and before.systems[name].runs_programs
-        if name in after.systems and after.systems[name].provider is not None
-    ]
-    if not converted:
-        return frozenset()
-    hooks = host.search(before)[0].hooks
-    return frozenset(name for name in converted if not hooks[name]["down"].runnable)
-
-
-async def _failing_checks(
-    parts: NodeParts, after: Config, findings: Findings, prober: Prober | None
-) -> FailedChecks:
-    """Return the checks that would fail. Those that have no result yet are run once."""
-    failed: dict[tuple[str, Check], _FailedCheck] = {}
-    probes = []
-
-    def note(failure: Failure, name: str, check: Check) -> None:
-        failed[name, check] = _failed_probe(failure, check)
-
-    origins = system_origins(parts.config.systems, after.systems)
-    for name in after.me.systems:
-        for check, result in _present_results(parts, after.systems[name], origins[name]):
-            if result is not None and result.fit is not None:  # the check has a result
-                is_changing = result.differs_since is not None  # a passing one is about to fail
-                if not result.fit or is_changing:
-                    failed[name, check] = _FailedCheck(
-                        result.reason, result.silent, result.timed_out
-                    )
-            elif check.kind == "link" and findings.links is not None:
-                if (problem := findings.links.get(check.target, MISSING)) in (MISSING, DOWN):
-                    failed[name, check] = _FailedCheck(f"interface {check.target} {problem}")
-            elif prober is not None:
-                probe = maybeDeferred(prober.probe, name, check.name)
-                probe.addTimeout(PROBE_LIMIT, parts.clock)
-                probes.append(probe.addErrback(note, name, check))
-    await gatherResults(probes, consumeErrors=True)
-    return failed
-
-
-def _present_results(
-    parts: NodeParts, system: System, origins: Sequence[str]
-) -> Iterator[tuple[Check, CheckResults | None]]:
-    """Yield each check of a system, with the running node's results if they still apply.
-
-    A pause keeps the present state even of a changed check.
-
-    :param origins: the systems whose history it continues.
-    """
-    former = parts.config.systems.get(system.name)
-    paused = any(origin in parts.reconciler.pauses for origin in origins)
-    frozen = parts.health.inherited(system, origins) if paused else {}
-    results = {
-        _result_key(former, check): result for check, result in parts.health.results(system.name)
-    }
-    for check in system.checks:
-        if check in frozen and check.pausable:
-            yield check, frozen[check]
-        else:
-            yield check, results.get(_result_key(system, check))
-
-
-def _failed_probe(failure: Failure, check: Check) -> _FailedCheck:
-    """Describe a check that has failed or timed out; any other failure is raised again."""
-    if failure.trap(CheckFailed, defer.TimeoutError) is defer.TimeoutError:
-        return _FailedCheck(f"no result within {PROBE_LIMIT:g} s", silent=True, timed_out=True)
-    error = cast(CheckFailed, failure.value)
-    timed_out = isinstance(error, CheckTimedOut)
-    return _FailedCheck(error.details, is_unanswered(check, error), timed_out)
-
-
-def _result_key(system: System | None, check: Check) -> object:
-    """Return a key that is equal for two checks if they have the same result.
-
-    Their schedule does not matter. A program also receives the system's config, so that does.
-    """
-    config = sorted(map(repr, system.config.items())) if system and check.kind == "run" else ()
-    return check.unscheduled, *config
-
-
-def _recurring_failures(reconciler: SystemReconciler, after: System) -> list[str]:
-    """Return the data points whose `alive` has failed, unless a change removes the likely cause.
-
-    The likely cause is the failed member of a group or, for the provider, anything that determines
-    the addresses.
-    """
-    before = reconciler.system
-    failed_members = reconciler.durations.failed.get(reconciler.hooks["alive"], {})
-
-    def recurs(datum: str) -> bool:
-        if datum not in before.points or datum not in after.points:
-            return after.runs_programs  # a program may be broken for every data point
-        if after.units or (after.provider is not None and after.runs_programs):
-            return True  # a service runs once, whatever the members
-        if after.provider is not None:
-            return carries_over(acquisition(before, datum), acquisition(after, datum))
-        suspects = failed_members.get(datum, before.points[datum].members)
-        return {*suspects} <= {*after.points[datum].members}
-
-    # If none is failing at the moment, use the hook's record of earlier failures.
-    failed = reconciler.failing_starts() or sorted(failed_members)
-    return [*filter(recurs, failed)]
-
-
-def _advertised(
-    state: EligibilityState, penalty: int, *, drained: bool, has_host_setting: bool
-) -> tuple[EligibilityState, int]:
-    """Return the state and penalty that a node gossips, given a drain or a harmful host setting."""
-    if drained:
-        state = max(state, EligibilityState.DRAINED)
-    if has_host_setting:
-        return max(state, ExclusionCause.SETTING.advertised), penalty + setting_penalty(state)
-    return state, penalty
-
-
-def _failback_health(health: _Health, *, has_host_setting: bool) -> tuple[EligibilityState, int]:
-    """Return the state and penalty by which failback judges the node itself.
-
-    Unlike in `_advertised`, a host setting leaves the state alone and adds a fixed penalty.
-    """
-    return health.state, health.penalty + (SETTING_PENALTY if has_host_setting else 0)
-
-
-def _same_fault(first: InterfaceFault, second: InterfaceFault) -> bool:
-    """Return whether two faults are the same problem, whichever data points they affect."""
-    same_place = first.system == second.system and first.interface == second.interface
-    return same_place and first.reason == second.reason
-
-
-def _state_of(exclusion: tuple[ExclusionCause, str]) -> EligibilityState:
-    cause, _ = exclusion
-    return cause.state
-
-
-class _Forecaster:
-    """Combines the findings with the node's history: drains, failback, quarantine and run times."""
 
     def __init__(
         self, parts: NodeParts, loaded: ActiveConfig, findings: Findings, failed: FailedChecks
     ) -> None:
         self._parts = parts
         self._reconciler = parts.reconciler
-        self._config = loaded.config
-        self._hooks = loaded.hooks
-        self._missing = loaded.missing
-        self._systems = {name: loaded.config.systems[name] for name in loaded.config.me.systems}
+        self._loaded = loaded
         self._findings = findings
         self._failed = failed
         running = {name: reconciler.system for name, reconciler in self._reconciler.systems.items()}
-        self._origins = system_origins(running, self._systems)
+        # By new system, the running ones whose history it continues, such as its former name.
+        self._origins = system_origins(running, _own_systems(loaded.config))
+
+    def of(self, system: System) -> Iterator[_Excluded]:
+        """Yield all exclusions. Among those with the worst state, the preview shows the first."""
+        yield from self._for_interfaces(system)
+        yield from self._for_checks(system)
+        yield from self._for_programs(system)
+        yield from self._for_watchdog(system)
+        yield from self._for_units(system)
+        yield from self._for_provider(system)
+        yield from self._lasting(system)
+
+    def _for_interfaces(self, system: System) -> Iterator[_Excluded]:
+        for fault in self._findings.faults:
+            if fault.system == system.name and fault.excludes:
+                yield _Excluded(ExclusionCause.LINK, fault.reason)
+
+    def _for_checks(self, system: System) -> Iterator[_Excluded]:
+        name = system.name
+        for check in system.checks:
+            failure = self._failed.get((name, check))
+            if failure is not None and disqualifies(check, failure):
+                cause = self._cause_of_check(name, check, failure)
+                details = f": {failure.reason}" if failure.reason else ""
+                yield _Excluded(cause, f"the {check.title} fails{details}")
+            # Whatever its role check says, a stale primary is barred (R11).
+            if check.role and (bar := self._reconciler.roles.foresee(self._loaded.config, name)):
+                yield _Excluded(ExclusionCause.BARRED, bar)
+
+    def _cause_of_check(self, name: str, check: Check, failure: FailingCheck) -> ExclusionCause:
+        if not check.role:
+            return ExclusionCause.CHECK
+        if failure.silent and held_data(self._reconciler.systems.get(name)):
+            return ExclusionCause.NO_ANSWER  # unlike a standby, this owner keeps what it holds
+        return ExclusionCause.STANDBY
+
+    def _for_programs(self, system: System) -> Iterator[_Excluded]:
+        for missing_program in self._loaded.missing.get(system.name, ()):
+            yield _Excluded(ExclusionCause.PROGRAM, str(missing_program))
+
+    def _for_watchdog(self, system: System) -> Iterator[_Excluded]:
+        """Yield why no watchdog device could protect a system that has a `fence`."""
+        if system.fence is None:
+            return
+        guard = self._parts.guard  # the lease watchdog, which knows the device that it has open
+        problem_in_use = None
+        if guard is not None and guard.fencing:
+            device = self._loaded.config.watchdog_device
+            problem_in_use = guard.fencing.foresee(device, system.lease)
+        problem = self._findings.watchdog_problems.get(system.name) or problem_in_use
+        if problem:
+            cause = ExclusionCause.NO_WATCHDOG
+            yield _Excluded(cause, f"{cause.message}: {problem}")
+
+    def _for_units(self, system: System) -> Iterator[_Excluded]:
+        survey = self._findings.units
+        if excludes(survey, system, self._reconciler):
+            first_fault = survey.faults_of(system)[0]
+            yield _Excluded(ExclusionCause.UNITS, first_fault.message)
+
+    def _for_provider(self, system: System) -> Iterator[_Excluded]:
+        if system.provider is not None and self._findings.address_error:
+            yield _Excluded(ExclusionCause.KERNEL, self._findings.address_error)
+
+    def _lasting(self, system: System) -> Iterator[_Excluded]:
+        """Yield the present exclusions, from whichever system, that would apply to a new one."""
+        for exclusion, message in self._reconciler.eligibility.exclusions.items():
+            if self._lasts(exclusion, system):
+                yield _Excluded(exclusion.cause, message)
+
+    def _lasts(self, exclusion: Exclusion, system: System) -> bool:
+        cause = exclusion.cause
+        if cause in NODE_WIDE:
+            return True
+        if cause is ExclusionCause.KERNEL:  # concerns every system that has VIPs
+            return system.provider is not None
+        if cause is ExclusionCause.UNGUARDED:  # concerns every one that needs the lease watchdog
+            return system.guarded
+        if cause is ExclusionCause.RESTARTING:
+            return exclusion.system == system.name
+        if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
+            # A quarantine is inherited, unless the change may have repaired its cause.
+            quarantine = self._reconciler.systems[exclusion.system].quarantine
+            inherited = exclusion.system in self._origins[system.name]
+            return inherited and quarantine.outlasts(system, self._loaded.hooks[system.name])
+        return False  # the cause is forecast afresh
+
+
+class _Health(NamedTuple):
+    """What a system's exclusions and failing checks amount to.
+
+    :ivar state: that of the worst exclusion, whose message is `reason`; FIT without any.
+    :ivar penalty: the sum of the penalties of the failing checks.
+    """
+
+    state: EligibilityState
+    penalty: int
+    reason: str
+
+
+class _Standing(NamedTuple):
+    """All that decides a node's state and penalty in one system.
+
+    States are ordered best first, so `max` picks the worse one. For a FIT node without a penalty:
+
+    =======  ============  ============================  ====================
+    drained  host setting  `gossiped`                    `for_failback`
+    =======  ============  ============================  ====================
+    no       no            FIT, 0                        FIT, 0
+    yes      no            DRAINED, 0                    FIT, 0
+    no       yes           DRAINED, SETTING_PENALTY      FIT, SETTING_PENALTY
+    yes      yes           DRAINED, 3 * SETTING_PENALTY  FIT, SETTING_PENALTY
+    =======  ============  ============================  ====================
+
+    :ivar has_host_setting: a setting of the host, or a missing route, keeps VIPs from answering.
+    """
+
+    health: _Health
+    drained: bool
+    has_host_setting: bool
+
+    def gossiped(self) -> tuple[EligibilityState, int]:
+        """Return the state and penalty that `Eligibility.declare` would publish."""
+        state = self.health.state
+        penalty = self.health.penalty
+        if self.drained:
+            state = max(state, EligibilityState.DRAINED)
+        if self.has_host_setting:
+            penalty += setting_penalty(state)  # ranks it by the state that the next line hides
+            state = max(state, ExclusionCause.SETTING.advertised)
+        return state, penalty
+
+    def for_failback(self) -> tuple[EligibilityState, int]:
+        """Return the state and penalty by which failback judges the node: its `OwnHealth`."""
+        penalty = self.health.penalty
+        if self.has_host_setting:
+            penalty += SETTING_PENALTY
+        return self.health.state, penalty
+
+
+class _Forecaster:
+    """Assembles the forecast from the findings, the failing checks and the node's history."""
+
+    def __init__(
+        self, parts: NodeParts, loaded: ActiveConfig, findings: Findings, failed: FailedChecks
+    ) -> None:
+        self._parts = parts
+        self._reconciler = parts.reconciler
+        self._running = parts.reconciler.systems  # the reconciler of each active system, by name
+        self._after = loaded.config
+        self._systems = _own_systems(loaded.config)
+        self._hooks = loaded.hooks  # of `_systems`, by name and event
+        self._findings = findings
+        self._failed = failed
+        self._exclusions = _Exclusions(parts, loaded, findings, failed)
 
     def forecast(self) -> Forecast:
         """Return the host's forecast."""
-        health = {name: self._health(system) for name, system in self._systems.items()}
-        failback = self._reconciler.failback
-        drained = failback.drains.foresee(self._systems)
-        undrained = failback.drains.escapes(self._systems)
-        with_host_setting = set(filter(self._host_setting_lasts, health))
-        if self._parts.addresses is not None:
-            with_host_setting |= self._parts.addresses.without_route(self._systems)
-        rankings = {
-            name: _failback_health(health[name], has_host_setting=name in with_host_setting)
-            for name in health
+        outlooks = self._own_outlooks() | self._foreign_outlooks()
+        dormant = {
+            name: tuple(dormant_data(running, self._findings.faults_before))
+            for name, running in self._running.items()
         }
-        incumbents = failback.foresee(self._systems, rankings)
+        stuck = tuple(
+            name
+            for name, running in self._running.items()
+            if is_release_failing(running) or name in self._findings.unreleasable
+        )
+        return Forecast(outlooks, self._findings.outdated, dormant, stuck, self._findings.subnets)
+
+    def _own_outlooks(self) -> dict[str, Outlook]:
+        """Return the outlook of each system of which this node would be a server."""
+        failback = self._reconciler.failback
+        standings = self._standings()
+        undrained = failback.drains.escapes(self._systems)
+        own_health = {name: standing.for_failback() for name, standing in standings.items()}
+        incumbents = failback.foresee(self._systems, own_health)  # the peers that it would defer to
         outlooks = {}
-        for name, (state, penalty, reason) in health.items():
-            system = self._systems[name]
-            advertised_state, advertised_penalty = _advertised(
-                state, penalty, drained=name in drained, has_host_setting=name in with_host_setting
-            )
-            fails_back = failback.is_ended_by(self._config, name)  # by `flip move`
+        for name, system in self._systems.items():
+            state, penalty = standings[name].gossiped()
+            fails_back = failback.is_ended_by(self._after, name)  # the change is a `flip move` here
             outlooks[name] = Outlook(
-                state=advertised_state,
-                penalty=advertised_penalty,
-                reason=reason,
+                state=state,
+                penalty=penalty,
+                reason=standings[name].health.reason,
                 incumbents=() if fails_back else tuple(sorted(incumbents[name])),
-                obstacles=(*self._interface_obstacles(name), *self._hook_obstacles(system)),
+                obstacles=tuple(self._obstacles(system)),
                 run_times=self._run_times(system),
                 undrained=undrained.get(name, ()),
                 warnings=tuple(self._warnings(system)),
             )
-        for name, system in self._config.systems.items():
-            if name not in outlooks and (times := self._run_times(system)):
-                outlooks[name] = Outlook(run_times=times)  # for the nodes that take over
-        dormant = {name: tuple(self._dormant(name)) for name in self._reconciler.systems}
-        stuck = tuple(filter(self._is_stuck, self._reconciler.systems))
-        return Forecast(outlooks, self._findings.outdated, dormant, stuck, self._findings.subnets)
+        return outlooks
+
+    def _foreign_outlooks(self) -> dict[str, Outlook]:
+        """Return the run times that this node knows for other systems; their servers may not."""
+        outlooks = {}
+        for name, system in self._after.systems.items():
+            if name not in self._systems and (times := self._run_times(system)):
+                outlooks[name] = Outlook(run_times=times)
+        return outlooks
+
+    def _standings(self) -> dict[str, _Standing]:
+        health = {name: self._health(system) for name, system in self._systems.items()}
+        drained = self._reconciler.failback.drains.foresee(self._systems)
+        with_host_setting = {name for name in self._systems if self._host_setting_lasts(name)}
+        if self._parts.addresses is not None:
+            with_host_setting |= self._parts.addresses.without_route(self._systems)
+        return {
+            name: _Standing(
+                health[name], drained=name in drained, has_host_setting=name in with_host_setting
+            )
+            for name in self._systems
+        }
+
+    def _health(self, system: System) -> _Health:
+        exclusions = list(self._exclusions.of(system))
+        penalty = 0
+        for check in system.checks:
+            failure = self._failed.get((system.name, check))
+            if failure is not None:
+                penalty += check.demotion(timed_out=failure.timed_out) or 0  # None if it excludes
+        if not exclusions:
+            return _Health(EligibilityState.FIT, penalty, reason="")
+        worst = max(exclusions, key=lambda excluded: excluded.cause.state)
+        return _Health(worst.cause.state, penalty, worst.message)
+
+    def _host_setting_lasts(self, name: str) -> bool:
+        """Return whether a host setting excludes this node now, and is a fault afterwards too."""
+        present_exclusions = self._reconciler.eligibility.exclusions
+        message = present_exclusions.get(Exclusion(name, ExclusionCause.SETTING))
+        faults = self._findings.faults
+        return any(fault.system == name and fault.reason == message for fault in faults)
+
+    def _obstacles(self, system: System) -> Iterator[Impediment]:
+        """Yield the reasons why this node could not serve some or all data points of a system."""
+        yield from self._interface_obstacles(system.name)
+        yield from self._acquisition_obstacles(system)
+        yield from self._start_obstacles(system)
+
+    def _interface_obstacles(self, name: str) -> Iterator[Impediment]:
+        findings = self._findings
+        for fault in findings.faults:
+            if fault.system == name:
+                held = held_data(self._running.get(name))
+                kept = held.difference(findings.outdated.get(name, ()))
+                yield from interface_obstacles(fault, findings.faults_before, kept)
+
+    def _acquisition_obstacles(self, system: System) -> Iterator[Impediment]:
+        """Yield the reasons why this node could acquire nothing, not even as the last resort."""
+        for excluded in self._exclusions.of(system):
+            if excluded.cause in (ExclusionCause.KERNEL, ExclusionCause.UNGUARDED):
+                yield Impediment(excluded.message, ALL_DATA, fails=True)
+        hooks = self._hooks[system.name]
+        if not (hooks["alive"].runnable and hooks["down"].runnable):
+            yield Impediment(ExclusionCause.PROGRAM.message, ALL_DATA, fails=True)
+
+    def _start_obstacles(self, system: System) -> Iterator[Impediment]:
+        """Yield the past failures of `alive` that would recur.
+
+        Every running system counts, because the change may move its data points to this one.
+        """
+        alive = self._hooks[system.name]["alive"]
+        with_faulty_interface = {fault.system for fault in self._findings.faults_before}
+        for name, running in self._running.items():
+            if name in with_faulty_interface:
+                continue  # that explains its failures, so they say nothing about the hook
+            if (obstacle := start_obstacle(running, system, alive)) is not None:
+                yield obstacle
+
+    def _run_times(self, system: System) -> dict[str, dict[str, float]]:
+        """Return the known run times of a changed system's hooks, if a timeout limits them."""
+        if not system.has_timed_hooks or self._is_unchanged(system):
+            return {}
+        return run_times(self._running.values(), system, self._hooks.get(system.name, {}))
+
+    def _is_unchanged(self, system: System) -> bool:
+        return system == self._parts.config.systems.get(system.name)
 
     def _warnings(self, system: System) -> Iterator[str]:
         """Yield the new hazards of a system's units and, if it changes, of its role check."""
         yield from (text for name, text in self._findings.hazards if name == system.name)
         check = system.role_check
-        if check is None or system == self._parts.config.systems.get(system.name):
+        if check is None or self._is_unchanged(system):
             return
-        for twin in self._reconciler.roles.barred_twins(self._config, system.name):
+        for twin in self._reconciler.roles.barred_twins(self._after, system.name):
             yield (
                 f"{twin} has the same role check and knows that the service is stale, but this"
                 f" system could be served there; demote it first, or add the resources to {twin}"
@@ -400,173 +501,3 @@ class _Forecaster:
                 " and a demotion goes unnoticed; if the service works, correct the check or its"
                 ' "standby"'
             )
-
-    def _host_setting_lasts(self, name: str) -> bool:
-        """Return whether the host setting that excludes this node still matters afterwards."""
-        reason = self._reconciler.eligibility.exclusions.get(
-            Exclusion(name, ExclusionCause.SETTING)
-        )
-        return any(
-            (fault.system, fault.reason) == (name, reason) for fault in self._findings.faults
-        )
-
-    def _health(self, system: System) -> _Health:
-        """Return the worst state among a system's exclusions, and the sum of its penalties."""
-        exclusions = list(self._exclusions(system))
-        cause, reason = max(exclusions, key=_state_of, default=(None, ""))
-        penalty = sum(
-            check.demotion(timed_out=failure.timed_out) or 0
-            for check in system.checks
-            if (failure := self._failed.get((system.name, check)))
-        )
-        state = EligibilityState.FIT if cause is None else cause.state
-        return _Health(state, penalty, reason)
-
-    def _exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
-        """Yield each cause that would make this node ineligible for a system, with its message.
-
-        The comments name the module that imposes the cause on a running node.
-        """
-        name = system.name
-        for fault in self._findings.faults:
-            if fault.system == name and fault.excludes:  # addresses/links.py
-                yield ExclusionCause.LINK, fault.reason
-        yield from self._check_exclusions(system)
-        for problem in self._missing.get(name, ()):  # `MissingPrograms` in reload.py
-            yield ExclusionCause.PROGRAM, str(problem)
-        # reconciler/fence_supervisor.py
-        if system.fence is not None and (watchdog_problem := self._watchdog_problem(system)):
-            yield (
-                ExclusionCause.NO_WATCHDOG,
-                f"{ExclusionCause.NO_WATCHDOG.message}: {watchdog_problem}",
-            )
-        if excludes(self._findings.units, system, self._reconciler):  # monitoring/unit_watch.py
-            yield ExclusionCause.UNITS, self._findings.units.faults_of(system)[0].message
-        if system.provider is not None and self._findings.address_error:  # addresses/service.py
-            yield ExclusionCause.KERNEL, self._findings.address_error
-        for exclusion, text in self._reconciler.eligibility.exclusions.items():
-            if self._lasts(exclusion.cause, exclusion.system, system):
-                yield exclusion.cause, text
-
-    def _check_exclusions(self, system: System) -> Iterator[tuple[ExclusionCause, str]]:
-        """Yield the exclusions that checks/check.py and reconciler/roles.py would impose."""
-        name = system.name
-        for check in system.checks:
-            failure = self._failed.get((name, check))
-            if failure is not None and _disqualifies(check, failure):
-                details = f": {failure.reason}" if failure.reason else ""
-                yield self._cause(name, check, failure), f"the {check.title} fails{details}"
-            if check.role and (barred := self._reconciler.roles.foresee(self._config, name)):
-                yield ExclusionCause.BARRED, barred
-
-    def _cause(self, name: str, check: Check, failure: _FailedCheck) -> ExclusionCause:
-        """Return the effect of a failing check; only a silent owner keeps what it holds (R11)."""
-        if not check.role:
-            return ExclusionCause.CHECK
-        keeps = failure.silent and self._held(name)
-        return ExclusionCause.NO_ANSWER if keeps else ExclusionCause.STANDBY
-
-    def _watchdog_problem(self, system: System) -> str | None:
-        """Return why no watchdog device could protect a system, as the host or the guard shows."""
-        fencing = None if self._parts.guard is None else self._parts.guard.fencing
-        foreseen = fencing.foresee(self._config.watchdog_device, system.lease) if fencing else None
-        return self._findings.watchdog_problems.get(system.name) or foreseen
-
-    def _lasts(self, cause: ExclusionCause, former: str, system: System) -> bool:
-        """Return whether an exclusion from the system `former` applies to one after the change.
-
-        The causes that are not named here are forecast separately, such as drains and checks.
-        """
-        if cause is ExclusionCause.KERNEL:
-            return system.provider is not None
-        if cause is ExclusionCause.UNGUARDED:
-            return system.guarded
-        if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
-            quarantine = self._reconciler.systems[former].quarantine
-            inherited = former in self._origins[system.name]
-            return inherited and quarantine.outlasts(system, self._hooks[system.name])
-        return cause in NODE_WIDE or (cause is ExclusionCause.RESTARTING and former == system.name)
-
-    def _interface_obstacles(self, name: str) -> Iterator[Impediment]:
-        """Yield the faults of interfaces, except where the node already lives with them."""
-        for fault in self._findings.faults:
-            if fault.system != name:
-                continue
-            existing = (
-                earlier for earlier in self._findings.faults_before if _same_fault(earlier, fault)
-            )
-            already_affected = {datum for earlier in existing for datum in earlier.data}
-            kept = self._held(name).difference(self._findings.outdated.get(name, ()))
-            tolerated = already_affected & kept
-            if data := tuple(datum for datum in fault.data if datum not in tolerated):
-                # `fails=False` says that they do not work, even if the node keeps them: a VIP
-                # without a detectable interface would not survive a restart. `fails=True` says that
-                # acquiring them fails.
-                yield Impediment(fault.reason, data, fails=False)
-                if fault.fails:
-                    yield Impediment(fault.reason, data, fails=True)
-
-    def _hook_obstacles(self, system: System) -> Iterator[Impediment]:
-        """Yield the reasons to expect that `alive` fails; a program that has failed will again."""
-        for cause, reason in self._exclusions(system):
-            if cause in (ExclusionCause.KERNEL, ExclusionCause.UNGUARDED):
-                yield Impediment(reason, _ALL_DATA, fails=True)
-        if not all(self._hooks[system.name][event].runnable for event in ("alive", "down")):
-            yield Impediment(ExclusionCause.PROGRAM.message, _ALL_DATA, fails=True)
-        for name, reconciler in self._reconciler.systems.items():
-            # Every running system counts, because the change may move its data points to this one.
-            # A failure says nothing if an interface explains it, or if the program is replaced.
-            explained = any(fault.system == name for fault in self._findings.faults_before)
-            alive = self._hooks[system.name]["alive"]
-            if explained or reconciler.hooks["alive"].recorded != alive.recorded:
-                continue
-            failing = _recurring_failures(reconciler, system)
-            if failing and (name == system.name or not system.points.keys().isdisjoint(failing)):
-                # If the node holds nothing, the hook has not shown that it works for the others.
-                data = tuple(failing) if self._held(name) else _ALL_DATA
-                yield Impediment("its resources fail to start", data, fails=True, presumed=True)
-
-    def _run_times(self, system: System) -> dict[str, dict[str, float]]:
-        """Return the known run times of a changed system's hooks, under whichever name they ran.
-
-        :returns: seconds, by event and data point.
-        """
-        if not system.has_timed_hooks or system == self._parts.config.systems.get(system.name):
-            return {}
-        times = {}
-        for event in ("alive", "down"):
-            by_member: dict[str, float] = {}
-            hook = self._hooks.get(system.name, {}).get(event)
-            for reconciler in self._reconciler.systems.values():
-                running_hook = reconciler.hooks[event]
-                same_program = hook is not None and hook.recorded == running_hook.recorded
-                same_setting = getattr(reconciler.system, event) == getattr(system, event)
-                if same_program or same_setting:
-                    by_member |= reconciler.durations.known(running_hook, event)
-            if by_member:
-                least = min(by_member.values())  # for resources that the hook has not seen here
-                times[event] = {
-                    point.id: sum(by_member.get(member, least) for member in point.members)
-                    for point in system.points.values()
-                }
-        return times
-
-    def _held(self, name: str) -> set[str]:
-        reconciler = self._reconciler.systems.get(name)
-        claims = {} if reconciler is None else reconciler.claims()
-        return {datum for datum, phase in claims.items() if phase is Phase.HELD}
-
-    def _is_stuck(self, name: str) -> bool:
-        """Return whether `down` is failing for a resource that may be active."""
-        holdings = self._reconciler.systems[name].holdings.values()
-        failing = any(holding.recorded and holding.failed_event == "down" for holding in holdings)
-        return failing or name in self._findings.unreleasable
-
-    def _dormant(self, name: str) -> Iterator[str]:
-        """Yield the claimed data points that cannot be reached, or whose acquisition fails."""
-        faults = (fault for fault in self._findings.faults_before if fault.system == name)
-        unreachable = {datum for fault in faults if fault.unreachable for datum in fault.data}
-        for datum, holding in self._reconciler.systems[name].holdings.items():
-            failing = holding.error is not None and holding.phase is not Phase.HELD
-            if holding.phase is not None and (failing or datum in unreachable):
-                yield datum

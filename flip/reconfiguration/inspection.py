@@ -18,7 +18,7 @@ from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
-from flip.reconciler.acquisitions import as_json
+from flip.reconciler.acquisitions import as_json, outdated
 from flip.units.findings import Survey
 
 ADDRESS_HOOK = "ip_up"  # the bundled `alive` hook that adds addresses
@@ -309,3 +309,39 @@ def untried_checks(before: Config, system: System) -> list[Check]:
     tried = former.checks if former is not None and former.all_unfit == "release" else ()
     decisive = system.checks if system.all_unfit == "release" else ()
     return [check for check in decisive if not check.penalty and check not in tried]
+
+
+def outdated_data(
+    before: Config, after: Config, old: Mapping[str, System], new: Mapping[str, System]
+) -> dict[str, tuple[str, ...]]:
+    """Return, by system, the data points that this node releases because their settings change.
+
+    :param old: this node's systems in `before`, with the interfaces that the host detects.
+    :param new: the same for `after`.
+    """
+    detects_interfaces = any(vips_of(config.systems.values()) for config in (before, after))
+    released = {}
+    for name, former in old.items():
+        data = outdated(before.systems[name], after.systems[name] if name in new else None)
+        if name in new and former.provider and new[name].provider and detects_interfaces:
+            data |= outdated(former, new[name])  # the address leaves its detected interface
+        if data:
+            released[name] = tuple(sorted(data))
+    return released
+
+
+def unreleasable_systems(host: HostAccess, before: Config, after: Config) -> frozenset[str]:
+    """Return the exclusive systems that change from hooks to the provider, and lack `down` here.
+
+    The lease watchdog releases what the hooks have acquired, and it can only run programs.
+    """
+    converted = [
+        name
+        for name in before.me.systems
+        if before.systems[name].exclusive and before.systems[name].runs_programs
+        if name in after.systems and after.systems[name].provider is not None
+    ]
+    if not converted:
+        return frozenset()
+    programs, _ = host.search(before)
+    return frozenset(name for name in converted if not programs.hooks[name]["down"].runnable)
