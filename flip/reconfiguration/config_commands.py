@@ -4,6 +4,8 @@ A change takes three steps. `submit` derives the desired file from the committed
 has every present host examine it, and predicts its effects; an unsafe effect is a *refusal*, which
 only `force` overrides. Consensus then commits it. If the cluster has changed meanwhile, the steps
 start again.
+
+`review_report.py` words the result of a review, and `plan_report.py` that of `flip plan`.
 """
 
 from __future__ import annotations
@@ -15,7 +17,6 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
-from flip.alarms import AlarmCode
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import changes, obstacles, own_obstacles
@@ -37,7 +38,7 @@ from flip.consensus.revision import (
     first,
     shared,
 )
-from flip.consensus.service import ConsensusService, complaints
+from flip.consensus.service import ConsensusService
 from flip.consensus.successors import (
     with_failback,
     with_file,
@@ -47,20 +48,21 @@ from flip.consensus.successors import (
 )
 from flip.errors import BadRequest, CannotAgree, ConfigError
 from flip.exclusive.lease import majority
-from flip.log import few
-from flip.membership.roster import Roster
-from flip.monitoring import address_status
 from flip.monitoring.parts import NodeParts, RunningNode
-from flip.monitoring.status import server_view
 from flip.reconfiguration import effects
-from flip.reconfiguration.assumptions import can_answer
-from flip.reconfiguration.failure_preview import preview_failures
 from flip.reconfiguration.peer_files import vouches_for
-from flip.reconfiguration.prediction import Prediction, predict
+from flip.reconfiguration.peer_state import claims_of, is_awaited, records_of, responsive_peers
+from flip.reconfiguration.plan_report import plan_report, require_ready
+from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
-from flip.wire.claims import Phase
+from flip.reconfiguration.review_report import (
+    key_warnings,
+    review_refusals,
+    review_warnings,
+    server_changes,
+)
 from flip.wire.eligibility import EligibilityState, eligibility_state
-from flip.wire.messages import RESTART_GRACE, ConsensusResponse, Record, Status
+from flip.wire.messages import RESTART_GRACE, ConsensusResponse
 
 # The outcomes of a change, besides those of `Outcome`.
 IN_FORCE = "in force"  # the cluster has this configuration already
@@ -246,7 +248,7 @@ class ConfigCommands:
         silent = [id for id in roster.others if roster.present(id) and id not in answers]
         if self.consensus.number or not silent:
             return []
-        records = _records_of(roster, silent)
+        records = records_of(roster, silent)
         digest = (await reloader.parse(file)).digest
         new_digest = None if digest == parts.config.digest else digest
         wanted = await reloader.in_thread(fingerprint, file)
@@ -280,8 +282,8 @@ class ConfigCommands:
         _reject(older_nodes.refusals(roster, now.file, file, answers=answers))
         vouching = await self._vouching(file, answers)
         present, departed = await self._participants(wanted)
-        held = _claims_of(roster, present)
-        records = _records_of(roster, present)
+        held = claims_of(roster, present)
+        records = records_of(roster, present)
         change = effects.Proposal(
             before=before,
             after=after,
@@ -297,10 +299,11 @@ class ConfigCommands:
         vanished = roster.absent - roster.left - roster.confirmed
         doubled = await in_thread(_double_owners, change, vanished)
         outages = [*prediction.outages, *doubled]
-        refusals = self._refusals(change, now, wanted, outages)
-        warnings = self._warnings(change, prediction, now, file) + _key_warnings(now, wanted)
+        refusals = review_refusals(parts, consensus, change, now, wanted, outages)
+        warnings = review_warnings(roster, change, prediction, now, file)
+        warnings += key_warnings(now, wanted)
         answer: Answer = {
-            "changes": changes(before, after, wanted.leaving) + _servers(now, wanted),
+            "changes": changes(before, after, wanted.leaving) + server_changes(now, wanted),
             "doubts": warnings,
             "refusals": refusals,
             "moves": [predicted._asdict() for predicted in prediction.moves],
@@ -335,44 +338,6 @@ class ConfigCommands:
             return present, None
         departed = await self._reloader.view(await self._reloader.in_thread(_departed, wanted))
         return [id for id in present if is_present(id)], departed  # a node may have left meanwhile
-
-    def _refusals(
-        self, change: effects.Proposal, current: Revision, wanted: Revision, outages: list[str]
-    ) -> list[str]:
-        """Return all reasons why a change needs to be forced, including the predicted `outages`."""
-        consensus = self.consensus
-        answers = change.answers
-        # Before the first revision, an older node objects to any file but its own. Only such a node
-        # leaves `running` empty.
-        considered = {
-            id: answer for id, answer in answers.items() if answer.running or consensus.number
-        }
-        informed = {id for id, answer in answers.items() if answer.in_force >= consensus.number}
-        behind = [id for id in consensus.behind() if id not in informed]
-        staying = [id for id in change.present if id in change.final.servers]
-        voters = len(change.before.servers)
-        return [
-            *complaints(considered),
-            *outages,
-            *effects.partitions(change),
-            *effects.stragglers(_running(self._node.parts, staying), answers, voters),
-            *effects.unfenced(wanted, answers),
-            *effects.lockouts(current, wanted, behind),
-        ]
-
-    def _warnings(
-        self, change: effects.Proposal, prediction: Prediction, current: Revision, file: Values
-    ) -> list[str]:
-        """Return the warnings about a new file, its effect on the hosts, and unknown versions."""
-        existing = change.before.warnings
-        warnings = [str(warning) for warning in change.final.warnings if warning not in existing]
-        warnings += effects.degradations(change) + prediction.warnings
-        roster = self._node.parts.membership.roster
-        if unseen := older_nodes.unseen(roster, current.file, file, change.answers):
-            warnings.append(
-                f"the flip version on {few(unseen)} is unknown; an older one cannot run this change"
-            )
-        return warnings
 
     async def _commit(
         self, reviewed: Revision, file: Values, move: bool, failback: ManualFailback | None
@@ -415,54 +380,12 @@ class ConfigCommands:
     async def _plan(self, scenarios: list[list[str]]) -> Answer:
         parts = self._node.parts
         in_thread = self._reloader.in_thread
-        self._require_ready()
+        require_ready(parts)
         now = self.predecessor()
         unchanged = await in_thread(with_file, now, encode(now), now.file)
         responses = await self.consensus.examine(unchanged)
-        self._require_ready()
-        config = parts.config
-        roster = parts.membership.roster
-        present = [*filter(roster.present, config.servers)]
-        records = _records_of(roster, present)
-        # A node without a forecast is judged by its gossiped state, which no change invalidates.
-        answers = {id: answer for id, answer in responses.items() if answer.forecast is not None}
-        held = _claims_of(roster, present)
-        cluster = effects.Proposal(
-            before=config,
-            after=config,
-            final=config,
-            held=held,
-            present=present,
-            answers=answers,
-            records=records,
-            vouching=present,
-        )
-        witnessed = [
-            id for id in present if not server_view(parts, roster[id]).impairments.no_witness
-        ]
-        outcomes = preview_failures(
-            cluster, scenarios, witnessed=witnessed, confirmed=len(roster.confirmed)
-        )
-        alarm_codes = {alarm.code for alarm in address_status.alarms(parts)}
-        return {
-            "id": config.id,
-            "revision": config.revision,
-            "absent": [id for id in config.servers if id not in present],
-            "differing": [id for id in records if records[id].config_digest != config.digest],
-            "gossip_lost": AlarmCode.ADDRESS_YIELDED in alarm_codes,
-            "yielded": address_status.yielded(parts),
-            "outcomes": await in_thread(list, outcomes),
-        }
-
-    def _require_ready(self) -> None:
-        parts = self._node.parts
-        if not parts.membership.has_quorum:
-            raise CannotAgree(
-                f"{parts.config.id} has no quorum, so nothing would move now, except among nodes"
-                " that have a quorum without it."
-            )
-        if not parts.membership.ready:
-            raise CannotAgree(f"{parts.config.id} is still starting.")
+        require_ready(parts)
+        return await plan_report(parts, responses, scenarios, in_thread)
 
     def drop_key(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Revoke every key except the current one, after a rotation has completed.
@@ -515,7 +438,7 @@ class ConfigCommands:
         """Refuse a revision that a running node may miss."""
         parts = self._node.parts
         answers = await _survey(parts, self.consensus, revision)
-        running = _running(parts, revision.wanted)
+        running = responsive_peers(parts, revision.wanted)
         if reasons := [*effects.stragglers(running, answers, len(revision.members))]:
             raise refusal(reasons)
 
@@ -571,14 +494,6 @@ def _reject(issues: Iterable[ValidationIssue]) -> None:
         raise ConfigError(NEW_FILE, problems)
 
 
-def _key_warnings(current: Revision, wanted: Revision) -> list[str]:
-    """Return a warning if a change makes the previous key the current one again."""
-    has_rotated = current.sealing and current.old_key
-    if has_rotated and wanted.old_key != current.old_key and current.old_key in wanted.keys:
-        return ["key: this is the previous key, so the last rotation is undone"]
-    return []
-
-
 def _is_id_list(value: object) -> bool:
     return isinstance(value, list) and all(isinstance(id, str) for id in value)
 
@@ -612,26 +527,6 @@ def _completed(revision: Revision) -> Revision:
     return replace(revision, members=dict.fromkeys(revision.wanted, ""), leaving={})
 
 
-def _servers(current: Revision, wanted: Revision) -> list[str]:
-    """Describe the servers that a change invites, drops or removes, and the lost ones."""
-    waiting = [id for id in wanted.wanted if id not in current.members]
-    lost = [id for id in waiting if id in current.lost and id in current.wanted]
-    joining = [id for id in waiting if id not in lost]
-    dropped = [id for id in current.wanted if id not in current.members and id not in wanted.wanted]
-    advice = "is still listed; remove it, or it rejoins when it starts"
-    return [
-        *(f"servers: {id} joins when it starts" for id in joining),
-        *(f"servers: {id} is lost and has no vote, but {advice}" for id in lost),
-        *(
-            f"servers: {id} is lost, and is no longer listed"
-            for id in dropped
-            if id in current.lost
-        ),
-        *(f"servers: {id} is no longer invited" for id in dropped if id not in current.lost),
-        *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
-    ]
-
-
 async def _survey(
     parts: NodeParts, consensus: ConsensusService, revision: Revision
 ) -> dict[str, ConsensusResponse]:
@@ -641,40 +536,10 @@ async def _survey(
     deadline = clock.seconds() + SURVEY_LIMIT
     answers = await consensus.examine(revision)
     while True:
-        awaited = [id for id in revision.members if id not in answers and _is_awaited(roster, id)]
+        awaited = [id for id in revision.members if id not in answers and is_awaited(roster, id)]
         if not awaited or clock.seconds() >= deadline:
             return answers
         await deferLater(clock, SURVEY_PAUSE)
         # The earlier answers are outdated once a peer has returned, or its resources have moved.
-        if await consensus.poll(awaited) or not all(_is_awaited(roster, id) for id in awaited):
+        if await consensus.poll(awaited) or not all(is_awaited(roster, id) for id in awaited):
             answers = await consensus.examine(revision)
-
-
-def _is_awaited(roster: Roster, id: str) -> bool:
-    """Return whether a member is present and should be able to answer a survey."""
-    if id not in roster or not roster.present(id):
-        return False
-    record = roster[id].record
-    return record is None or (can_answer(record) and record.status != Status.LEAVING)
-
-
-def _running(parts: NodeParts, ids: Iterable[str]) -> list[str]:
-    """Return the peers that answer probes, and should therefore answer a survey too."""
-    detector = parts.membership.detector
-    roster = parts.membership.roster
-    return [id for id in ids if detector.expects_answer(id) and _is_awaited(roster, id)]
-
-
-def _records_of(roster: Roster, ids: Iterable[str]) -> dict[str, Record]:
-    """Return the known records of some members."""
-    return {id: record for id in ids if (record := roster[id].record) is not None}
-
-
-def _claims_of(roster: Roster, ids: Iterable[str]) -> dict[tuple[str, str], dict[str, Phase]]:
-    """Return the claims of some members, by system and data point."""
-    claims: dict[tuple[str, str], dict[str, Phase]] = {}
-    for id in ids:
-        for name, phases in (roster[id].claims or {}).items():
-            for datum, phase in phases.items():
-                claims.setdefault((name, datum), {})[id] = phase
-    return claims

@@ -1,0 +1,93 @@
+"""Lists the refusals, the warnings and the changes of servers that the review of a change reports.
+
+A *refusal* prevents the change unless it is forced; a warning does not. `current` is the committed
+revision, and `wanted` the proposed one. A revision's `members` have joined the cluster, whereas its
+own `wanted` lists the servers of its file, including those that are only invited.
+"""
+
+from __future__ import annotations
+
+from flip.consensus import older_nodes
+from flip.consensus.revision import Revision, Values
+from flip.consensus.service import ConsensusService, complaints
+from flip.log import few
+from flip.membership.roster import Roster
+from flip.monitoring.parts import NodeParts
+from flip.reconfiguration import effects
+from flip.reconfiguration.peer_state import responsive_peers
+from flip.reconfiguration.prediction import Prediction
+
+
+def review_refusals(
+    parts: NodeParts,
+    consensus: ConsensusService,
+    change: effects.Proposal,
+    current: Revision,
+    wanted: Revision,
+    outages: list[str],
+) -> list[str]:
+    """Return all reasons why a change needs to be forced, including the predicted `outages`."""
+    answers = change.answers
+    # Before the first revision, an older node objects to any file but its own. Only such a node
+    # leaves `running` empty.
+    considered = {
+        id: answer for id, answer in answers.items() if answer.running or consensus.number
+    }
+    informed = {id for id, answer in answers.items() if answer.in_force >= consensus.number}
+    behind = [id for id in consensus.behind() if id not in informed]
+    staying = [id for id in change.present if id in change.final.servers]
+    voters = len(change.before.servers)
+    return [
+        *complaints(considered),
+        *outages,
+        *effects.partitions(change),
+        *effects.stragglers(responsive_peers(parts, staying), answers, voters),
+        *effects.unfenced(wanted, answers),
+        *effects.lockouts(current, wanted, behind),
+    ]
+
+
+def review_warnings(
+    roster: Roster,
+    change: effects.Proposal,
+    prediction: Prediction,
+    current: Revision,
+    file: Values,
+) -> list[str]:
+    """Return the warnings about a new file, its effect on the hosts, and unknown versions."""
+    existing = change.before.warnings
+    warnings = [str(warning) for warning in change.final.warnings if warning not in existing]
+    warnings += effects.degradations(change) + prediction.warnings
+    if unseen := older_nodes.unseen(roster, current.file, file, change.answers):
+        warnings.append(
+            f"the flip version on {few(unseen)} is unknown; an older one cannot run this change"
+        )
+    return warnings
+
+
+def key_warnings(current: Revision, wanted: Revision) -> list[str]:
+    """Return a warning if a change makes the previous key the current one again."""
+    has_rotated = current.sealing and current.old_key
+    if has_rotated and wanted.old_key != current.old_key and current.old_key in wanted.keys:
+        return ["key: this is the previous key, so the last rotation is undone"]
+    return []
+
+
+def server_changes(current: Revision, wanted: Revision) -> list[str]:
+    """Describe the servers that a change invites, drops or removes, and the lost ones."""
+    waiting = [id for id in wanted.wanted if id not in current.members]
+    lost = [id for id in waiting if id in current.lost and id in current.wanted]
+    joining = [id for id in waiting if id not in lost]
+    dropped = [id for id in current.wanted if id not in current.members and id not in wanted.wanted]
+    advice = "is still listed; remove it, or it rejoins when it starts"
+    return [
+        *(f"servers: {id} joins when it starts" for id in joining),
+        *(f"servers: {id} is lost and has no vote, but {advice}" for id in lost),
+        *(
+            f"servers: {id} is lost, and is no longer listed"
+            for id in dropped
+            if id in current.lost
+        ),
+        *(f"servers: {id} is no longer invited" for id in dropped if id not in current.lost),
+        *(f"servers: {id} releases its data points, then leaves" for id in wanted.leaving),
+    ]
