@@ -19,7 +19,7 @@ import flip.membership.roster
 import flip.node
 import flip.reconciler.eligibility
 from flip.config import Config
-from flip.exclusive import hold_down, lease, voter
+from flip.exclusive import hold_down, lease, promises
 from flip.exclusive.claimant import Claimant
 from flip.exclusive.hold_down import VoterHoldDown
 from flip.exclusive.lease import LeaseTerms
@@ -252,7 +252,8 @@ def _grants_are_forgotten(self: Voter, config: Config, store: Journal, **kw: Any
 
 def _grants_are_old(self: Voter, config: Config, store: Journal, **kw: Any) -> None:
     _voter_init(self, config, store, **kw)
-    self._promised = dict.fromkeys(self._promised, -math.inf)
+    times = self._ledger._promises
+    times._promised = dict.fromkeys(times._promised, -math.inf)
 
 
 _hold_down_init = VoterHoldDown.__init__
@@ -308,9 +309,9 @@ def _release_any_claim_number(
     self: Voter, sender: str, system: str, points: Any, now: float
 ) -> list[Any]:
     for datum, _ in points:
-        grant = self._store.grants().get((system, datum))
+        grant = self._ledger.grants().get((system, datum))
         if grant is not None and grant.node == sender:
-            self._store.revoke([(system, datum)])
+            self._ledger._store.revoke([(system, datum)])
     return _released(self, sender, system, points, now)
 
 
@@ -551,11 +552,11 @@ RULES: Mapping[str, Rule] = {
     ),
     "E3-lease": Rule(
         "A grant that is not released is kept for a whole lease.",
-        [(voter, "kept", _quarter_of_a_lease)],
+        [(promises, "kept", _quarter_of_a_lease)],
     ),
     "E3-drift": Rule(
         "A grant is kept for longer than the lease, because clocks drift.",
-        [(voter, "kept", _no_drift), (hold_down, "kept", _no_drift)],
+        [(promises, "kept", _no_drift), (hold_down, "kept", _no_drift)],
     ),
     "E4-start": Rule(
         "A voter treats its stored grants as renewed when it starts.",
