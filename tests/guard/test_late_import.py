@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
 LATE = ("daemon", "fallback", "handle", "link", "lock", "messages", "running", "takeover")
+LATE += ("deadlines", "ordered_hooks", "processes")  # not in the last release
 
 
 def released_names():
@@ -27,7 +28,7 @@ class LateImportTests(SynchronousTestCase):
     def test_late_modules_import_only_released_names_from_other_released_modules(self):
         released = released_names()
         for name in LATE:
-            del released[f"flip.guard.{name}"]
+            released.pop(f"flip.guard.{name}", None)
         del released["flip.config"]  # its names are re-exports, which are not listed
         missing = [
             f"{name}.py imports {node.module}.{alias.name}"

@@ -36,7 +36,7 @@ KEPT = {("guard", "fencing", "wanted"), ("guard", "fencing", "keeper", "_wanted_
 EVENTS = ("journal", "_writer", "_history")  # their texts describe the past
 RANDOM = ("consensus", "_loop", "interval")
 # The longest hook timeout never drops, because hooks of an earlier configuration may still run.
-ONLY_RISES = {("guard", "_longest"), ("guard", "_fallback", "_lock", "longest")}
+ONLY_RISES = {("guard", "_processes", "longest"), ("guard", "_fallback", "_lock", "longest")}
 
 
 @cache
