@@ -12,6 +12,7 @@ from itertools import groupby, islice
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 
 from flip.config.values import UNLIMITED
 from flip.journal.journal import Held, Journal
@@ -119,9 +120,11 @@ class OrphanedResources:
     def act(self) -> None:
         """Start releasing, unless a round is already running or scheduled."""
         if self._left and not self.busy and not self._timers.stopped:
-            Deferred.fromCoroutine(self._release_all()).addErrback(
+            ended = Deferred.fromCoroutine(self._release_all())
+            ended.addErrback(
                 lambda failure: _log.failure("cannot release orphaned resources", failure)
             )
+            ended.addCallback(lambda _: self._end_round())
 
     def retry(self) -> None:
         """Reset the backoff, and retry immediately."""
@@ -143,16 +146,37 @@ class OrphanedResources:
         self._timers.stop()
 
     async def _release_all(self) -> None:
-        """Try to release each data point once, and schedule a retry for those that remain."""
+        """Try to release each data point once."""
         self._running = True
         self._rounds += 1
         for batch in _steps(list(reversed(self._left.values()))):
             self.hook_began = self._clock.seconds()
-            await gatherResults([Deferred.fromCoroutine(self._release(held)) for held in batch])
+            await gatherResults([self._try_release(held) for held in batch])
+
+    def _end_round(self) -> None:
+        """Schedule a retry for the data points that remain."""
         self._running = False
         self.hook_began = None
         if self._left:
             self._timers.start(pause(self._rounds), self.act)
+
+    def _try_release(self, held: Held) -> Deferred[None]:
+        """Run `_release`, and count an unexpected exception as a failure of this data point.
+
+        The round must go on, because a retry would overlap the other hooks of the batch.
+        """
+        return Deferred.fromCoroutine(self._release(held)).addErrback(self._report_bug, held)
+
+    def _report_bug(self, failure: Failure, held: Held) -> None:
+        point = held.system, held.datum
+        if point in self._left:
+            self.errors[point] = failure.getErrorMessage()
+        _log.failure(
+            "{system}: unexpected error releasing {datum}, left from an older configuration",
+            failure,
+            system=held.system,
+            datum=held.datum,
+        )
 
     async def _release(self, held: Held) -> None:
         point = held.system, held.datum

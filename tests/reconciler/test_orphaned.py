@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import patch
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.internet.defer import Deferred, succeed
@@ -11,6 +12,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Held
+from flip.programs.call import Hook
 from flip.programs.runner import HookCall, HookResult
 from flip.reconciler.hook_queue import SHARE, PassScheduler
 from flip.reconciler.orphaned import OrphanedResources
@@ -126,6 +128,45 @@ class OrphanedResourcesTests(SynchronousTestCase):
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
         assert_that(self.orphaned.errors, equal_to({point: "what"}))
         assert_that(self.wait(), equal_to(["down b", "down a"]))
+
+    def end_with_bug(self, datum: str) -> None:
+        """Fail a hook, and raise an exception while its result is examined."""
+        with patch("flip.reconciler.attempts.is_absent", side_effect=ZeroDivisionError("what")):
+            self.end(datum, success=False)
+
+    def test_bug_in_one_release_is_logged_reported_and_retried(self) -> None:
+        self.orphaned.act()
+        self.end_with_bug("b")
+        assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
+        assert_that(self.wait(), equal_to(["down b", "down a"]))
+        self.end("a")
+        assert_that(self.orphaned.claims(), equal_to({"old": {"b": Phase.UNSURE}}))
+        assert_that(self.orphaned.errors, equal_to({("old", "b"): "what"}))
+        assert_that([self.orphaned.hook_began, self.wait(0.49)], equal_to([None, []]))
+        assert_that(self.wait(0.02), equal_to(["down b"]))
+        self.end("b")
+        assert_that([self.orphaned.claims(), self.orphaned.errors], equal_to([{}, {}]))
+
+    def test_retry_after_a_bug_waits_for_the_rest_of_the_batch(self) -> None:
+        """Two hooks never run for one data point."""
+        first, second = "10.0.0.1", "10.0.0.2"
+        self.orphaned.remember(
+            Held("old", datum, Phase.HELD, ("address",), "{}", (datum,))
+            for datum in (first, second)
+        )
+        self.orphaned.act()
+        assert_that(self.wait(), has_length(2))
+        self.end_with_bug(first)
+        assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
+        assert_that(self.wait(60), empty())
+        self.end(second)
+        assert_that(self.wait(0.5), equal_to([f"down {first}"]))
+
+    def test_bug_before_the_first_release_is_logged_and_retried(self) -> None:
+        with patch.object(Hook, "of_record", side_effect=ZeroDivisionError):
+            self.orphaned.act()
+        assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
+        assert_that(self.wait(0.5), equal_to(["down b"]))
 
     def test_stop_starts_no_further_hook(self) -> None:
         self.orphaned.act()
