@@ -7,8 +7,9 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
        acquisitions, candidates, decision, holding, lifecycle, mismatch_states, point_changes,
        quarantine_states, role_states, summaries
 2. State: what this node knows about the cluster and about its own data points.
-       caretaking, cluster_view, cohosts, config_ranks, hook_queue, local_ownership, membership,
-       newest_config, precedence, replacements, resource_table, restart_ticket, waiting_points
+       caretaking, claim_index, cluster_view, cohosts, config_ranks, hook_queue, local_ownership,
+       membership, newest_config, node_states, precedence, replacements, resource_table,
+       restart_ticket, tie_break, unknown_peers, waiting_points
 3. Eligibility: whether this node may own the data points of a system.
        drains, eligibility, failback, pauses, quarantine, readiness, roles
 4. One system: places its data points, and runs and verifies their hooks.

@@ -10,9 +10,8 @@ anything (R2). An *obstacle* is a reason other than a peer's claim not to acquir
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
-from itertools import groupby, repeat
+from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -21,13 +20,18 @@ from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
 from flip.reconciler.caretaking import Caretaking
+from flip.reconciler.claim_index import ClaimIndex
+from flip.reconciler.claim_index import Point as Point
 from flip.reconciler.cohosts import Cohosts
-from flip.reconciler.config_ranks import ConfigRanks, is_failing_back, rank_if_known
+from flip.reconciler.config_ranks import ConfigRanks, rank_if_known
 from flip.reconciler.config_ranks import rank as rank  # released under this name
 from flip.reconciler.newest_config import NewestConfig, ReceivedSummary
+from flip.reconciler.node_states import NodeStates, eligibility_fields
 from flip.reconciler.precedence import SERVING as SERVING
 from flip.reconciler.precedence import Precedence
-from flip.wire.claims import Phase, differing
+from flip.reconciler.tie_break import TieBreak
+from flip.reconciler.unknown_peers import UnknownPeers
+from flip.wire.claims import Phase
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
@@ -38,18 +42,15 @@ from flip.wire.eligibility import (
     state_without_setting,
 )
 from flip.wire.messages import Record, Status
-from flip.wire.roles import ServiceRole, role_report
 
-Point = tuple[str, str]  # system, datum
 Obstacle = Callable[[str, str], str | None]
-_Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least blocking first
 
 
 def decision_fields(record: Record | None) -> object:
     """Return a value that differs if a record's change affects decisions on many data points."""
     comparing = None if record is None else (record.features, record.comparisons)
-    return _eligibility(record), rank_if_known(record), comparing
+    return eligibility_fields(record), rank_if_known(record), comparing
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -112,14 +113,16 @@ class _ObstacleSource(NamedTuple):
 class ClusterView:
     """The roster, indexed for the reconciler.
 
-    A *node* may be this one; a *peer* never is. Every cache is cleared by `_configure`, and by:
+    A *node* may be this one; a *peer* never is. This class combines the answers of four parts,
+    which hold the state:
 
-        cache                           depends on                        cleared in
-        `_states`, `_candidates`        presence, `_eligibility`, moves,  `_clear_eligibility`
-                                        newcomers and reservations
-        `_tie_losers`                   the peers' ranks                  `learn`
-        `_unknown_claims`, and those    any record, and the summary       `_clear_derived`
-        of `caretaking`, `precedence`
+        `_states`         the eligibility state of each node
+        `_index`          the known claims of the peers, by data point
+        `_unknown_peers`  the peers that may hold anything, and the newcomers that hold nothing
+        `_tie_break`      the peers that lose if they and this node claim at the same time
+
+    It adds two caches. `_candidates` follows from `_states`, and `_clear_eligibility` clears both.
+    `_unknown_claims` depends on any record, and `_clear_derived` clears it.
 
     :param reachable: by peer, whether it answered this node's last probe.
     :ivar caretaking: who may acquire while configurations differ (R7).
@@ -147,13 +150,13 @@ class ClusterView:
         self.yielded: set[Point] = set()
         self._roster = roster
         self._reachable = reachable
-        self._claimants: defaultdict[str, _Claimants] = defaultdict(lambda: defaultdict(dict))
-        # A peer whose claims have not been received in this run may hold anything (R2).
-        self._unknown = set(roster.others)
-        self._newcomers: set[str] = set()  # just added to the configuration: they hold nothing
-        self._reserved: set[str] = set()  # the systems from which all peers count as excluded
         self._obstacles: list[_ObstacleSource] = []
-        self._claim_observers: list[Callable[[str, list[str]], None]] = []
+        self._index = ClaimIndex()
+        self._unknown_peers = UnknownPeers(roster)
+        self._states = NodeStates(self._active, roster, self._unknown_peers, self.servers)
+        self._tie_break = TieBreak(roster, self.ranks, self.servers)
+        self._candidates: dict[str, Candidates] = {}  # the results of `candidates`
+        self._unknown_claims: dict[str, dict[str, Phase | None]] = {}  # those of `unknown_claims`
         self._configure(config)
 
     def _configure(self, config: Config) -> None:
@@ -166,22 +169,10 @@ class ClusterView:
         self._active.current = config
         self.cohosts.clear_cache()
         self._servers = {name: config.servers_of(name) for name in config.systems}
-        # A peer's configuration may list a group member as a separate data point.
-        self._members = {
-            (name, point.id): [member for member in point.members if member != point.id]
-            for name, system in config.systems.items()
-            for point in system.special.values()
-        }
-        self._group = {  # the group of each such member
-            (name, member): (name, id)
-            for (name, id), rest in self._members.items()
-            for member in rest
-        }
-        self._grouped = {name for name, _ in self._group}  # the systems that have groups
-        self._states: dict[str, Mapping[str, EligibilityState]] = {}
-        self._candidates: dict[str, Candidates] = {}
-        self._tie_losers: dict[str, frozenset[str]] = {}
-        self._unknown_claims: dict[str, dict[str, Phase | None]] = {}
+        self._index.switch(config)
+        self._tie_break.clear_cache()
+        self._clear_eligibility()
+        self._unknown_claims.clear()
 
     # Inputs, obstacles and caches
 
@@ -192,23 +183,12 @@ class ClusterView:
 
         :returns: the data points claimed by removed nodes, which cannot report a release.
         """
+        listed_before = self._config.servers.keys()
         listed = config.servers.keys()
-        added = self._newcomers | (listed - self._config.servers.keys())
-        self._newcomers = {id for id in added & listed if self._roster[id].record is None}
-        self._unknown &= listed
-        removed = self._config.servers.keys() - listed
-        abandoned = self._forget(removed) if removed else []
+        self._unknown_peers.switch(listed_before, listed)
+        removed = listed_before - listed
+        abandoned = self._index.forget(removed) if removed else []
         self._configure(config)
-        return abandoned
-
-    def _forget(self, removed: Set[str]) -> list[Point]:
-        """Delete the claims of removed nodes; return the data points that they claimed."""
-        abandoned: list[Point] = []
-        for system, index in self._claimants.items():
-            data = [datum for datum, claims in index.items() if not removed.isdisjoint(claims)]
-            for id in removed:
-                self._index(id, system, data, {})
-            abandoned += zip(repeat(system), data)
         return abandoned
 
     def add_obstacle(
@@ -223,7 +203,7 @@ class ClusterView:
 
     def on_claims_changed(self, observer: Callable[[str, list[str]], None]) -> None:
         """Call `observer` with a system and the data points on which a peer's claim has changed."""
-        self._claim_observers.append(observer)
+        self._index.subscribe(observer)
 
     def reserve(self, system: str, reserved: bool) -> None:
         """Set whether all peers count as excluded in `eligibility_states` and `candidates`.
@@ -231,14 +211,14 @@ class ClusterView:
         The owner of a term reserves its system, because a peer that returns looks eligible until it
         has learned of that term (R11). Queries that read a peer's record ignore the reservation.
         """
-        if reserved != (system in self._reserved):
-            self._reserved ^= {system}
+        has_changed = self._states.reserve(system, reserved)
+        if has_changed:
             self._clear_eligibility()
 
     def uniform(self, system: str) -> bool:
         """Return whether the system's data points with equal `claimants` have equal `rivals`."""
         obstructed = any(source.concerns(system) for source in self._obstacles)
-        return not obstructed and system not in self._grouped
+        return not obstructed and system not in self._index.grouped_systems
 
     def obstacle(self, system: str, datum: str) -> str | None:
         """Return why a data point must not be acquired yet even if unclaimed, or None."""
@@ -253,39 +233,16 @@ class ClusterView:
         """Apply a membership change; return the data points whose claims changed."""
         self.ranks.learn(change)
         self._clear_derived()
-        if (
-            _eligibility(change.record) != _eligibility(change.record_before)
-            or change.state is not change.state_before
-            or self._failbacks(change.record) != self._failbacks(change.record_before)
-        ):
+        if self._states.is_affected_by(change):
             self._clear_eligibility()
         if change.member == self._roster.me:
             return []
         self.version += 1
-        if rank_if_known(change.record) != rank_if_known(change.record_before):
-            self._tie_losers.clear()
-        if change.record is not None and change.member in self._newcomers:
-            self._newcomers.remove(change.member)
+        self._tie_break.learn(change)
+        if self._unknown_peers.introduces_newcomer(change):
             self._clear_eligibility()
-        if change.claims is None and change.member not in self._newcomers:
-            self._unknown.add(change.member)
-        else:
-            self._unknown.discard(change.member)
-        return self._learn_claims(change)
-
-    def _learn_claims(self, change: Change) -> list[Point]:
-        """Index a peer's changed claims; return their data points, with groups for members."""
-        if change.claims is change.claims_before:
-            return []
-        before = change.claims_before or NO_CLAIMS
-        after = change.claims or NO_CLAIMS
-        touched: list[Point] = []
-        for system in {**before, **after}:
-            phases = after.get(system, {})
-            data = differing(before.get(system, {}), phases)
-            self._index(change.member, system, data, phases)
-            touched += zip(repeat(system), data)
-        return [self._group.get(point, point) for point in touched] if self._group else touched
+        self._unknown_peers.learn(change)
+        return self._index.learn(change)  # last, because its observers may query this view
 
     def learn_summary(self, received: ReceivedSummary) -> None:
         """Apply the summary of the newest configuration (R7)."""
@@ -295,7 +252,7 @@ class ClusterView:
 
     def _clear_eligibility(self) -> None:
         """Discard the cached eligibility states and candidates."""
-        self._states.clear()
+        self._states.clear_cache()
         self._candidates.clear()
 
     def _clear_derived(self) -> None:
@@ -303,19 +260,6 @@ class ClusterView:
         self.caretaking.clear_cache()
         self.precedence.clear_cache()
         self._unknown_claims.clear()
-
-    def _index(self, id: str, system: str, data: list[str], phases: Mapping[str, Phase]) -> None:
-        """Record a peer's current claims on the given data points."""
-        index = self._claimants[system]
-        for datum in data:
-            if datum in phases:
-                index[datum][id] = phases[datum]
-            else:
-                index[datum].pop(id, None)
-                if not index[datum]:
-                    del index[datum]
-        for observer in self._claim_observers:
-            observer(system, data)
 
     # Eligibility: which nodes can serve
 
@@ -325,51 +269,20 @@ class ClusterView:
 
     def eligibility_states(self, system: str) -> Mapping[str, EligibilityState]:
         """Return the eligibility state of each node of a system that is present and staying."""
-        states = self._states.get(system)
-        if states is None:
-            states = self._states[system] = {
-                id: self.eligibility_state(id, system)
-                for id in self._servers[system]
-                if self._roster.present(id) and not self._leaves(id) and id not in self._newcomers
-            }
-            if system in self._reserved:
-                states |= dict.fromkeys(
-                    states.keys() - {self._roster.me}, EligibilityState.EXCLUDED
-                )
-        return states
+        return self._states.of_system(system)
 
     def eligibility_state(self, id: str, system: str) -> EligibilityState:
         """Return the eligibility state of any node for a system, even if it is absent.
 
         That is the state that its record advertises, corrected for a move and for a role check.
         """
-        record = self._roster[id].record
-        state = eligibility_state(record, system)
-        if system in self._failbacks(record):
-            return EligibilityState.FIT
-        if id == self._roster.me or record is None or not self._config.systems[system].role_check:
-            return state
-        # A peer that does not run the role check yet, or cannot, advertises itself as eligible.
-        silent = role_report(record, system).role is ServiceRole.UNKNOWN
-        return max(state, EligibilityState.UNKNOWN) if silent else state
+        return self._states.of_node(id, system)
 
     def keeps_unconfirmed(self, system: str) -> bool:
         """Return whether this node remains the owner while its role check gets no answer (R11)."""
         record = self._roster[self._roster.me].record
         excluded = eligibility_state(record, system) is EligibilityState.EXCLUDED
         return is_silent(record, system) and not excluded
-
-    def _failbacks(self, record: Record | None) -> list[str]:
-        """Return the systems in which the target of a move already counts as eligible.
-
-        The target advertises itself as returned until it activates the revision, so the data point
-        could otherwise move to a third node. Counting it early is safe only while its digest
-        differs, because R7 then delays the handover until the target can acquire.
-        """
-        config = self._config
-        if not config.failbacks or record is None or record.config_digest == config.digest:
-            return []
-        return [name for name in record.ineligible if is_failing_back(config, record, name)]
 
     def awaits_restart(self, system: str) -> bool:
         """Return whether a node is ineligible for a system because it hands over for a restart."""
@@ -425,7 +338,7 @@ class ClusterView:
 
     def serving(self, system: str) -> frozenset[str]:
         """Return the healthy peers that hold or are acquiring any data point of a system."""
-        claims_by_point = self._claimants[system].values()
+        claims_by_point = self._index.claimants[system].values()
         servers = {
             id for claims in claims_by_point for id, phase in claims.items() if phase in SERVING
         }
@@ -433,7 +346,7 @@ class ClusterView:
 
     def may_serve(self, system: str) -> frozenset[str]:
         """Like `serving`, but include peers whose claims cannot be read."""
-        return self.serving(system) | (self.fit(system) & self._unknown)
+        return self.serving(system) | (self.fit(system) & self._unknown_peers.ids)
 
     def fit(self, system: str) -> frozenset[str]:
         """Return the peers that report no cause of ineligibility, except for a host setting."""
@@ -456,7 +369,7 @@ class ClusterView:
             id
             for id in self.returned(system)
             if Phase.HELD in (self._roster[id].claims or NO_CLAIMS).get(system, {}).values()
-            or (id in self._unknown and id in self.ranks.ahead())
+            or (id in self._unknown_peers.ids and id in self.ranks.ahead())
         )
 
     def able_to_serve(self, system: str) -> frozenset[str]:
@@ -510,15 +423,16 @@ class ClusterView:
 
     def claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Return the claims of all peers on a data point, including peers that are absent."""
-        return self._claimants[system].get(datum, {})
+        return self._index.claimants[system].get(datum, {})
 
     def claimed(self) -> list[Point]:
         """Return the data points that any peer claims, even if they are not configured here."""
-        return [(system, datum) for system, index in self._claimants.items() for datum in index]
+        claimants = self._index.claimants
+        return [(system, datum) for system, data in claimants.items() for datum in data]
 
     def present_claimants(self, system: str, datum: str) -> Mapping[str, Phase]:
         """Like `claimants`, but without peers that are absent."""
-        claimants = self._claimants[system].get(datum, {})
+        claimants = self._index.claimants[system].get(datum, {})
         absent = self._roster.absent
         if claimants.keys().isdisjoint(absent):
             return claimants
@@ -530,11 +444,11 @@ class ClusterView:
         A claim on a member of a group counts for the group; of several, the most blocking does.
         """
         phases: dict[str, Phase | None] = dict(self.present_claimants(system, datum))
-        for member in self._members.get((system, datum), ()):
+        for member in self._index.other_members.get((system, datum), ()):
             for id, phase in self.claimants(system, member).items():
                 if self._roster.present(id):
                     phases[id] = _more_blocking(phase, phases.get(id))
-        if self._unknown:
+        if self._unknown_peers.ids:
             return phases | self.unknown_claims(system)
         return phases
 
@@ -544,7 +458,7 @@ class ClusterView:
 
     def unknown(self) -> set[str]:
         """Return the present peers whose claims are unknown."""
-        return self._unknown - self._roster.absent
+        return self._unknown_peers.ids - self._roster.absent
 
     def unknown_claims(self, system: str) -> dict[str, Phase | None]:
         """Return the present peers of a system whose claims are unknown."""
@@ -598,24 +512,7 @@ class ClusterView:
 
     def _later(self, system: str) -> frozenset[str]:
         """Return the peers over which this node wins when both claim a data point at once."""
-        if system not in self._tie_losers:
-            self._tie_losers[system] = self._find_tie_losers(system)
-        return self._tie_losers[system]
-
-    def _find_tie_losers(self, system: str) -> frozenset[str]:
-        """Return the peers of a lower rank, and those of the same rank that are later servers."""
-        servers = self._servers[system]
-        me = self._roster.me
-        later_servers = servers[servers.index(me) :] if me in servers else ()
-        own_rank = self.ranks.own
-        losers = set()
-        for id in self._roster.others:
-            peer_rank = self.ranks.of(id)
-            if peer_rank is None:
-                continue
-            if peer_rank < own_rank or (peer_rank == own_rank and id in later_servers):
-                losers.add(id)
-        return frozenset(losers)
+        return self._tie_break.losers(system)
 
     def contenders(self, system: str) -> list[str]:
         """Return the peers of a system that are present, reachable and not leaving."""
@@ -625,7 +522,7 @@ class ClusterView:
             if id != self._roster.me
             and self._reachable.get(id)
             and self._roster.present(id)
-            and not self._leaves(id)
+            and not self._states.is_leaving(id)
         ]
 
     def obstacle_rivals(self, system: str, datum: str) -> RivalClaims:
@@ -681,18 +578,7 @@ class ClusterView:
             return True  # no node will replace it, or it does not work anyway
         return any(claims.get(id) is Phase.HELD for id in others)
 
-    def _leaves(self, id: str) -> bool:
-        record = self._roster[id].record
-        return record is not None and record.status == Status.LEAVING
-
 
 def _more_blocking(phase: Phase, other: Phase | None) -> Phase:
     """Return whichever of two claims blocks more; `other` is None if there is only one."""
     return phase if other is None else max(phase, other, key=STRENGTH.index)
-
-
-def _eligibility(record: Record | None) -> object:
-    """Return the fields of a record on which `eligibility_states` depends."""
-    if record is None:
-        return None
-    return record.status, record.ineligible, record.standings, record.roles
