@@ -9,27 +9,21 @@ then `consider`, then publishes the claims, and only then calls `run_hooks`.
 A `Holding` is the local state of one data point; no hook starts while its `retry` timer is set. A
 *cleanup* runs `down` without a claim, in case a previous run has left the resource behind (R4).
 
-A data point passes through `_due`, the marked ones; `_consider`, which changes its claim and queues
-its hook; `_hook_queue`; `_event`, which decides again when the hook's turn comes; `_dispatcher`,
-which runs the hook; and `_ended`, which records the result.
+This class takes the steps, and its parts do the rest. A data point passes through:
 
-`update` derives the flags that apply to all data points:
+1. `_due`, the marked data points.
+2. `_consider`, which changes its claim and queues its hook. `_consider_new` does that in bulk for
+   data points without a `Holding`.
+3. `_hook_queue`, where it may wait so long that the decision no longer holds.
+4. `_event`, which therefore decides again when the hook's turn comes.
+5. `_dispatcher`, which runs the hook.
+6. `HookOutcomes`, which records the result and marks the data point again.
 
-===============  ==========================================  ================================
-flag             true if this node                           effect
-===============  ==========================================  ================================
-`has_quorum`     has quorum                                  it may announce again
-`_ready`         has quorum, and has finished its sync       leftovers yield to an owner (R4)
-`acting`         is ready, and knows its own health          it may acquire and release (R1)
-`ending`         is leaving, or releases because isolated    it releases everything
-`_excluded`      must not serve, even without a next owner   the same
-`_releases`      must release due to the placement or R7     the same, but only while acting
-===============  ==========================================  ================================
+`_gates` says whether this node may act at all, or must release everything.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import groupby
 
@@ -37,21 +31,19 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
-from flip.errors import HookFailed
 from flip.exclusive.permit import Permit
 from flip.exclusive.voter_poll import VoterPoll
-from flip.journal.journal import EventDetails, Held, Journal
-from flip.log import Logger
-from flip.programs.call import Hook, pause
+from flip.journal.journal import Held, Journal
+from flip.programs.call import Hook
 from flip.programs.runner import Runner
-from flip.reconciler.attempts import AttemptResult, Attempts, Job, RunTimes, attempt
+from flip.reconciler.attempts import Attempts, RunTimes
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.cohosts import ADDRESS_HOOK
 from flip.reconciler.decision import Step
 from flip.reconciler.hook_dispatch import QueuedHooks
+from flip.reconciler.hook_outcomes import HookOutcomes
 from flip.reconciler.hook_queue import (
-    Handover,
     HookPriority,
     HookQueue,
     PassScheduler,
@@ -63,8 +55,10 @@ from flip.reconciler.hook_queue import (
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
-from flip.reconciler.resource_table import Holding, ResourceTable, ServiceRepair
+from flip.reconciler.release_pacing import ReleasePacing
+from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.situations import Situations, checks_conflicts
+from flip.reconciler.system_gates import SystemGates
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
@@ -74,8 +68,6 @@ RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again
 # Each publishes a claim. TAKE also runs `alive`, and ASK requests a lease or consults the rivals.
 CLAIMING = (Step.TAKE, Step.ASK, Step.CLAIM)
 
-_log = Logger()
-
 
 class SystemReconciler:
     """The reconciler for the data points of one system.
@@ -83,9 +75,6 @@ class SystemReconciler:
     :param permit: the permission to serve each data point; lease-based in exclusive systems.
     :param conflict_check: detects concurrent claims in systems without leases.
     :param verify_runner: runs the `verify` hook; differs from `runner` in exclusive systems.
-    :ivar acting: whether this node may acquire and release resources (R1).
-    :ivar ending: whether this node is releasing everything, because it is isolated or leaving.
-    :ivar has_quorum: whether this node has quorum.
     :ivar dropped: the data points whose claims were dropped; `Reconciler` clears it in each pass.
     :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
     """
@@ -108,25 +97,18 @@ class SystemReconciler:
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
-        self.acting = False
-        self.ending = False
-        self.has_quorum = False
-        self._releases = False  # the subclass in `flip.adapters.holdings_system` sets it too
-        self._excluded = False
-        self._ready = False
         self.dropped: list[str] = []
         self.overlapped: set[str] = set()
         self._resource_table = resource_table
         self._clock = clock
         self._cluster_view = cluster_view
-        self._journal = journal
         self._conflict_check = conflict_check
         self._permit = permit
         self._voter_poll = voter_poll
-        self._verify_runner = verify_runner
+        self._gates = SystemGates(cluster_view, placement, journal)
         self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
-        self._handover = Handover(clock, scheduler, self._is_served)
+        self._handover = ReleasePacing(resource_table, clock, scheduler, cluster_view, placement)
         self._backlog = ResultBacklog(scheduler, journal.batch)
         self._hook_queue = HookQueue(
             clock,
@@ -140,6 +122,16 @@ class SystemReconciler:
         self._verifier = Verification(
             resource_table, clock, scheduler, self._due, verify_runner, quarantine, journal
         )
+        self.starts = self._verifier.starts
+        outcomes = HookOutcomes(
+            resource_table,
+            quarantine,
+            self.starts,
+            self._handover,
+            drop=self._drop,
+            postpone=self.postpone,
+            mark_own=self._mark_own,
+        )
         self._dispatcher = QueuedHooks(
             resource_table,
             journal,
@@ -149,9 +141,8 @@ class SystemReconciler:
             self._verifier,
             needed_event=self._event,
             mark=self.mark,
-            ended=self._ended,
+            ended=outcomes.record,
         )
-        self.starts = self._verifier.starts
 
     def _configure(self, system: System) -> None:
         self.system = system
@@ -185,6 +176,42 @@ class SystemReconciler:
             if waiting and holding.outdated is None:
                 holding.stop_waiting()
                 self.postpone(datum, holding, RETURN_TIME)
+
+    @property
+    def acting(self) -> bool:
+        """True while this node may acquire and release resources (R1)."""
+        return self._gates.acting
+
+    @acting.setter
+    def acting(self, value: bool) -> None:
+        self._gates.acting = value
+
+    @property
+    def ending(self) -> bool:
+        """True while this node is releasing everything, because it is isolated or leaving."""
+        return self._gates.ending
+
+    @ending.setter
+    def ending(self, value: bool) -> None:
+        self._gates.ending = value
+
+    @property
+    def has_quorum(self) -> bool:
+        """True while this node has quorum."""
+        return self._gates.has_quorum
+
+    @has_quorum.setter
+    def has_quorum(self, value: bool) -> None:
+        self._gates.has_quorum = value
+
+    @property
+    def _releases(self) -> bool:
+        """`SystemGates.releases`, for the subclass in `flip.adapters.holdings_system`."""
+        return self._gates.releases
+
+    @_releases.setter
+    def _releases(self, value: bool) -> None:
+        self._gates.releases = value
 
     @property
     def hooks(self) -> Mapping[str, Hook]:
@@ -259,37 +286,11 @@ class SystemReconciler:
         """
         self._mark_own(self.placement.update())
         self._conflict_check.observe(self.system.name, self.placement)
-        before = self._gates
-        # This node's health must be known, and reflected in the placement.
-        health_known = state is not EligibilityState.UNKNOWN and not self.placement.without_me
-        # An owner whose role check gets no answer goes on acting (R11).
-        keeps_primary = self._cluster_view.keeps_unconfirmed(self.system.name)
-        self._ready = readiness.open
-        self.acting = self._ready and (health_known or keeps_primary)
-        self.has_quorum = readiness.has_quorum
-        self._excluded = state is EligibilityState.EXCLUDED
-        yields_to_caretaker = self._cluster_view.precedence.yields_system(self.system.name)
-        all_owners_release = self.placement.candidates.releases  # although there is no next owner
-        self._releases = (all_owners_release or yields_to_caretaker) and not self._excluded
-        self._update_ending(readiness)
-        if self._gates != before:
-            self.mark_all()
-
-    @property
-    def _gates(self) -> tuple[bool, ...]:
-        """The flags on which the decisions for all data points depend."""
-        return self._ready, self.acting, self.ending, self._releases, self._excluded
-
-    def _update_ending(self, readiness: Readiness) -> None:
-        """Update whether this node releases everything, because it is isolated or leaving."""
-        isolated = readiness.isolated and self.system.on_isolation == "release"
-        if isolated and not self.ending:
-            text = f"{self.system.name}: this node is isolated (no quorum); releasing all resources"
-            _log.warn("{text}", text=text)
-            self._journal.note_event("isolated", text, EventDetails(self.system.name))
-        self.ending = isolated or readiness.leaves(self.system.name)
+        gates_changed = self._gates.update(self.system, readiness, state)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
+        if gates_changed:
+            self.mark_all()
 
     def mark(self, data: Iterable[str]) -> None:
         """Queue data points whose situation may have changed."""
@@ -344,24 +345,7 @@ class SystemReconciler:
 
     async def halted(self) -> bool:
         """Return whether this system is paused, and the service of a held data point is down."""
-        table = self._resource_table
-        held = [datum for datum, phase in self.claims().items() if phase is Phase.HELD]
-        if not table.paused:
-            return False
-        calls = [
-            call
-            for datum in held
-            for call, _ in table.verifications(datum, despite_pause=True)
-            if not call.hook.provided
-        ]
-        system = table.system
-        for call in calls:
-            result = await attempt(self._verify_runner, call)
-            if table.system is not system:  # the calls are those of a replaced configuration
-                return await self.halted()
-            if isinstance(result, HookFailed):
-                return True
-        return False
+        return await self._verifier.halted()
 
     def reclaim(self, datum: str, phase: Phase) -> None:
         """Give an unsure claim the phase that it had before a graceful restart."""
@@ -540,19 +524,18 @@ class SystemReconciler:
             self.mark((datum,))  # no peer to consult: proceed once the claim is published
 
     def _situations(self) -> Situations:
-        ending = self.ending or (self._releases and self.acting)
-        table = self._resource_table
+        gates = self._gates
         return Situations(
             self.system,
             self._cluster_view,
             self.placement,
             self._conflict_check,
             self._permit,
-            acting=self.acting,
-            ending=ending,
-            equipped=table.equipped,
-            excluded=self._excluded,
-            ready=self._ready,
+            acting=gates.acting,
+            ending=gates.ending or (gates.releases and gates.acting),
+            equipped=self._resource_table.equipped,
+            excluded=gates.excluded,
+            ready=gates.ready,
             voter_poll=self._voter_poll,
         )
 
@@ -564,9 +547,9 @@ class SystemReconciler:
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
-        stays_here = self.has_quorum and datum in self.wanted
+        stays_here = self._gates.has_quorum and datum in self.wanted
         is_retry = holding.error is not None
-        return self.acting or holding.adopted or stays_here or is_retry
+        return self._gates.acting or holding.adopted or stays_here or is_retry
 
     def _release(self, datum: str, holding: Holding) -> None:
         """Claim a data point as releasing, and queue its `down`."""
@@ -593,8 +576,7 @@ class SystemReconciler:
     def run_hooks(self) -> None:
         """Start the queued hooks that may run now; their claims must already be published."""
         situations = self._situations()
-        # The provider releases faster than a next owner acquires, so the `Handover` limits it.
-        downs = math.inf if self.system.runs_programs else self._handover.room(len(self._points))
+        downs = self._handover.release_limit(len(self._points))
         self._dispatcher.start_queued(situations, release_limit=downs)
         if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks
             self._due.ask()
@@ -618,51 +600,6 @@ class SystemReconciler:
         if releases or situations.cleanable(datum, holding, self._resource_table):
             return "down"
         return None
-
-    def _ended(self, outcomes: Sequence[AttemptResult], jobs: Sequence[Job]) -> None:
-        """Record hook results, and mark the data points that need a new decision."""
-        released = []
-        due = []
-        for outcome, (_, datum, holding) in zip(outcomes, jobs, strict=True):
-            if outcome is AttemptResult.HELD:
-                self._became_active(datum, holding)
-            elif outcome is AttemptResult.GONE:
-                released.append(datum)
-                self._drop(datum, holding)
-            elif outcome is AttemptResult.FAILED:
-                self.postpone(datum, holding, pause(holding.failures))
-            # A successful `alive` needs no new decision unless something changed while it ran.
-            if outcome is not AttemptResult.HELD or holding.overtaken or holding.again:
-                due.append(datum)
-        if not self.system.runs_programs:
-            self._handover.begin(self._awaited(released))
-        self._mark_own(due)
-
-    def _became_active(self, datum: str, holding: Holding) -> None:
-        """Record the success of an acquisition, a re-announcement or a repair."""
-        if holding.phase is Phase.TAKING:
-            if holding.begun:  # otherwise a verification has found it active
-                self.starts.add(datum, repair=False)
-            self._resource_table.hold(datum)
-            self.quarantine.given_up.pop(datum, None)
-        elif holding.phase is Phase.HELD:
-            if holding.lost or holding.repair is not ServiceRepair.NONE:
-                self.starts.add(datum, repair=True)
-                self.quarantine.repaired(datum)
-            self._resource_table.announced(datum)
-
-    def _awaited(self, released: Iterable[str]) -> list[str]:
-        """Return the unserved data points whose next owner is ready to acquire them."""
-        data = [datum for datum in released if not self._is_served(datum)]
-        next_owner = self.placement.next_owner
-        name = self.system.name
-        # One data point per next owner is enough to tell whether that is ready.
-        samples = {id: datum for datum in data if (id := next_owner(datum)) is not None}
-        ready = {id for id, datum in samples.items() if self._cluster_view.ready(id, name, datum)}
-        return [datum for datum in data if next_owner(datum) in ready]
-
-    def _is_served(self, datum: str) -> bool:
-        return Phase.HELD in self._cluster_view.claimants(self.system.name, datum).values()
 
     def postpone(self, datum: str, holding: Holding, seconds: float) -> None:
         """Start no hook for a data point for `seconds`, and then decide again."""

@@ -176,6 +176,27 @@ class Verification:
         self._quarantine.lost(datum)
         self._due.mark((datum,))
 
+    async def halted(self) -> bool:
+        """Return whether the system is paused, and the service of a held data point is down."""
+        table = self._resource_table
+        held = [datum for datum, phase in table.claims().items() if phase is Phase.HELD]
+        if not table.paused:
+            return False
+        calls = [
+            call
+            for datum in held
+            for call, _ in table.verifications(datum, despite_pause=True)
+            if not call.hook.provided
+        ]
+        system = table.system
+        for call in calls:
+            result = await attempt(self._runner, call)
+            if table.system is not system:  # the calls are those of a replaced configuration
+                return await self.halted()
+            if isinstance(result, HookFailed):
+                return True
+        return False
+
     def may_be_kept(self, holding: Holding) -> bool:
         """Return whether verification can replace `alive` for a resource from a previous run.
 

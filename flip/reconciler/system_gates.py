@@ -1,0 +1,85 @@
+"""What this node may and must do with all data points of one system.
+
+The flags are derived again in every pass. They are not stages: several can be true at once.
+
+============  ==========================================  ================================
+flag          true if this node                           effect
+============  ==========================================  ================================
+`has_quorum`  has quorum                                  it may announce again
+`ready`       has quorum, and has finished its sync       leftovers yield to an owner (R4)
+`acting`      is ready, and knows its own health          it may acquire and release (R1)
+`ending`      is leaving, or releases because isolated    it releases everything
+`excluded`    must not serve, even without a next owner   the same
+`releases`    must release due to the placement or R7     the same, but only while acting
+============  ==========================================  ================================
+"""
+
+from __future__ import annotations
+
+from flip.config import System
+from flip.journal.journal import EventDetails, Journal
+from flip.log import Logger
+from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.placement import SystemPlacement
+from flip.reconciler.readiness import Readiness
+from flip.wire.eligibility import EligibilityState
+
+_log = Logger("flip.reconciler.system")  # JSON logs show this name as `module`
+
+
+class SystemGates:
+    """The flags of the table above; all are false until the first `update`."""
+
+    def __init__(
+        self, cluster_view: ClusterView, placement: SystemPlacement, journal: Journal
+    ) -> None:
+        self.has_quorum = False
+        self.ready = False
+        self.acting = False
+        self.ending = False
+        self.excluded = False
+        self.releases = False
+        self._cluster_view = cluster_view
+        self._placement = placement
+        self._journal = journal
+
+    def update(self, system: System, readiness: Readiness, state: EligibilityState) -> bool:
+        """Derive the flags from the updated placement.
+
+        :param state: this node's eligibility state for the system.
+        :returns: whether every data point needs a new decision.
+        """
+        before = self._decision_inputs()
+        self._update_permission(system.name, readiness, state)
+        self._update_releases(system.name, state)
+        self._update_ending(system, readiness)
+        return self._decision_inputs() != before
+
+    def _decision_inputs(self) -> tuple[bool, ...]:
+        return self.ready, self.acting, self.ending, self.releases, self.excluded
+
+    def _update_permission(self, name: str, readiness: Readiness, state: EligibilityState) -> None:
+        """Update whether this node may change anything (R1)."""
+        # This node's health must be known, and reflected in the placement.
+        health_known = state is not EligibilityState.UNKNOWN and not self._placement.without_me
+        # An owner whose role check gets no answer goes on acting (R11).
+        keeps_primary = self._cluster_view.keeps_unconfirmed(name)
+        self.ready = readiness.open
+        self.acting = self.ready and (health_known or keeps_primary)
+        self.has_quorum = readiness.has_quorum
+
+    def _update_releases(self, name: str, state: EligibilityState) -> None:
+        """Update whether this node must release the system without waiting for a next owner."""
+        self.excluded = state is EligibilityState.EXCLUDED
+        yields_to_caretaker = self._cluster_view.precedence.yields_system(name)
+        all_owners_release = self._placement.candidates.releases
+        self.releases = (all_owners_release or yields_to_caretaker) and not self.excluded
+
+    def _update_ending(self, system: System, readiness: Readiness) -> None:
+        """Update whether this node is isolated or leaving, and report a new isolation."""
+        isolated = readiness.isolated and system.on_isolation == "release"
+        if isolated and not self.ending:
+            text = f"{system.name}: this node is isolated (no quorum); releasing all resources"
+            _log.warn("{text}", text=text)
+            self._journal.note_event("isolated", text, EventDetails(system.name))
+        self.ending = isolated or readiness.leaves(system.name)
