@@ -9,7 +9,7 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
 2. State: what this node knows about the cluster and about its own data points.
        caretaking, claim_index, cluster_view, cohosts, config_ranks, hook_queue, local_ownership,
        membership, newest_config, node_states, precedence, replacements, resource_table,
-       restart_ticket, tie_break, unknown_peers, waiting_points
+       restart_ticket, tie_break, unknown_peers, unseen_rivals, waiting_points, whole_systems
 3. Eligibility: whether this node may own the data points of a system.
        drains, eligibility, failback, pauses, quarantine, readiness, roles
 4. One system: places its data points, and runs and verifies their hooks.

@@ -212,6 +212,10 @@ class Caretaking:
             return Ability.NONE
         return ability(self._view.eligibility_state(id, system))
 
+    def is_broken(self, system: str) -> bool:
+        """Return whether this node's hooks or health checks fail for a system."""
+        return self.ability(self._roster.me, system) is Ability.BROKEN
+
     def is_able_caretaker(self, id: str, system: str) -> bool:
         """Return whether an outdated peer would take over in a system if no other node could."""
         return self._has_compared(id, system) and self.ability(id, system) is Ability.ABLE
