@@ -323,8 +323,8 @@ def _lost_statuses(mention: Mention, seen: set[Source | Compound]) -> Iterator[O
         statement = source.statements[at]
         first_step = "remove the pipe or & and " if script_status.forks(statement) else ""
         hint = ""
-        if script_status.has_substituted_argument(source, at):
-            hint = " If the call is in $(...), first assign its output to a variable: x=$(...)."
+        if script_status.hides_substituted_status(source, at):
+            hint = " If the call is in $(...), first assign its output to a variable: x=$(CALL)."
         yield Obstacle(
             source.location(statement),
             f"{_failover_rule(mention)}, and {source.place(statement)} ignores that status."

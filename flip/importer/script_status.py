@@ -11,6 +11,7 @@ started it must *pass the status on*. With CALL for that statement::
     if ! CALL; then exit 1; fi   passes: the handler fails
     x=$(CALL)                    passes wherever CALL would: an assignment keeps the status
     echo $(CALL)                 loses the status
+    x=$(CALL | cat)              loses the status, as any second command there may
     CALL; echo done              loses the status
     CALL || true                 loses the status
     CALL | cat                   loses the status
@@ -53,9 +54,12 @@ def forks(statement: Statement) -> bool:
     return statement.is_piped or statement.end == "&"
 
 
-def has_substituted_argument(source: Source, at: int) -> bool:
-    """Return whether a statement is like `echo $(CALL)` or `local x=$(CALL)`, not `x=$(CALL)`."""
-    return bool(source.substituted(at) and source.commands[at][0].words)
+def hides_substituted_status(source: Source, at: int) -> bool:
+    """Return whether a statement is like `echo $(CALL)` or `x=$(CALL | cat)`, not `x=$(CALL)`."""
+    substituted = source.substituted(at)
+    if len(substituted) > 1:
+        return True
+    return bool(substituted and source.commands[at][0].words)
 
 
 def fails_after(code: Sequence[Statement], at: int) -> bool:
@@ -103,7 +107,7 @@ def _passes_on(code: Sequence[Statement], at: int, leading_keywords: tuple[str, 
 def _substitution_passes_on(source: Source, at: int) -> bool:
     """Return whether the script, or the subshell, fails if a statement's substitution does."""
     code = source.statements
-    if has_substituted_argument(source, at):
+    if hides_substituted_status(source, at):
         return fails_after(code, at)
     return _passes_on(code, at, code[at].keywords)
 
