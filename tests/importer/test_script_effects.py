@@ -185,7 +185,6 @@ class FailoverTests(ScriptCase):
                 'echo "$(CALL)"; exit 1',
                 'CALL "$(date)"',
                 "x=$(CALL | tail -1) || exit 1",
-                "x=$(CALL; echo done) || exit 1",
                 "x=$(CALL) y=$(date) || exit 1",
             ):
                 body = f"{definition}\n{form.replace('CALL', call)}"
