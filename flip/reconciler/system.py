@@ -441,7 +441,7 @@ class SystemReconciler:
         wanted = self.wanted
         provisional = self.placement.provisional
         blank = Holding()
-        waiting = self.overlapped if self.system.units else ()  # as in `_consider`
+        waiting = self.overlapped if self.system.units else ()  # see `_awaits_former_name`
         due = [
             datum
             for datum in data
@@ -484,9 +484,7 @@ class SystemReconciler:
 
     def _consider(self, datum: str, holding: Holding, situations: Situations) -> None:
         """Take the next step for a data point that has no hook running."""
-        # While its former name is being released, even a cleanup must not stop its units: only the
-        # `down` of that name knows what must stop first. A recorded claim of its own goes ahead.
-        if datum in self.overlapped and self.system.units and not holding.recorded:
+        if self._awaits_former_name(datum, holding):
             return
         step = situations.step(datum, holding)
         # An outdated holding has the `down` of its record, so it needs no configured program.
@@ -506,6 +504,14 @@ class SystemReconciler:
             self._hook_queue.add(datum, HookPriority.ALIVE)
         elif runnable and situations.cleanable(datum, holding, table) and holding.retry is None:
             self._hook_queue.add(datum, HookPriority.CLEANING)
+
+    def _awaits_former_name(self, datum: str, holding: Holding) -> bool:
+        """Return whether a data point's units are still to be released under an earlier name.
+
+        Even a cleanup must not stop them, because only the `down` of that name knows what must stop
+        first. A recorded claim of the data point itself goes ahead.
+        """
+        return datum in self.overlapped and bool(self.system.units) and not holding.recorded
 
     def _acquire(self, datum: str, holding: Holding, step: Step) -> None:
         """Take one of the `CLAIMING` steps."""
@@ -590,8 +596,10 @@ class SystemReconciler:
         """Return the hook event that is needed now, which may differ from the one queued.
 
         This changes no claim. If the step no longer fits the claim's phase, the result is None, and
-        the data point goes back to `_consider`.
+        the data point goes back to `_consider`. A pending cleanup has no claim, and gives "down".
         """
+        if self._awaits_former_name(datum, holding):
+            return None
         step = situations.step(datum, holding)
         acquires = step is Step.TAKE and holding.phase is Phase.TAKING
         if acquires or (step is Step.REST and self._announcing(datum, holding)):

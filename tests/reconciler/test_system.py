@@ -599,6 +599,16 @@ class RecoveryTests(SystemTestCase):
         self.reconciler.mark_all()
         assert_that(self.settle(), empty())
 
+    def test_queued_cleanup_of_units_waits_for_the_release_of_their_former_name(self) -> None:
+        self.build(hook_concurrency=1, units=("job@.service",))
+        self.reconciler.remember([], complete=True)
+        assert_that(self.want(), equal_to(["down a"]))
+        self.reconciler.overlapped.add("b")
+        self.hooks.succeed("a")
+        assert_that(self.settle(), empty())
+        self.reconciler.overlapped.clear()
+        assert_that(self.want(), equal_to(["down b"]))
+
     def test_cleanup_is_abandoned_after_three_failures(self) -> None:
         self.reconciler.remember([], complete=True)
         self.want("b")

@@ -121,7 +121,7 @@ def _rounder_times(schedule: Schedule) -> Iterator[Schedule]:
 def _plainer_cluster(schedule: Schedule) -> Iterator[Schedule]:
     """Yield schedules without one of a system's settings, or without its last data point."""
     for name, system in schedule.config["cluster"]["system"].items():
-        for setting in system.keys() - {"alive", "down", "data"}:
+        for setting in sorted(system.keys() - {"alive", "down", "data"}):
             config: dict[str, Any] = copy.deepcopy(dict(schedule.config))
             del config["cluster"]["system"][name][setting]
             if "type" in config["cluster"]["system"][name]:  # a system needs one
