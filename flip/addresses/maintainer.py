@@ -76,7 +76,7 @@ class AddressMaintainer:
         self._lifetimes = lifetimes
         self._observer = observer
         self._alarm = alarm
-        self._failing: dict[Point, str] = {}  # why the last renewal has failed
+        self._failing: dict[Point, tuple[str, str]] = {}  # what has failed to be renewed, and why
         self._timers = Timers(clock)
 
     def stop(self) -> None:
@@ -229,7 +229,7 @@ class AddressMaintainer:
         """Note that some addresses were refused; the data point keeps its previous expiry."""
         self._managed.set_missing(held, held.missing & refused.keys())
         address, error = next(iter(refused.items()))
-        self._failing[held.point] = f"{address}: {error}"
+        self._failing[held.point] = (str(address), error.details.removeprefix(f"{address}: "))
         if held.missing:
             self._observer.vanished(held.point)
 
@@ -246,7 +246,8 @@ class AddressMaintainer:
     def _batch_failed(self, renewed: Sequence[_Request], failure: Failure) -> None:
         for held, _ in renewed:
             held.term.asked = -math.inf
-            self._failing[held.point] = failure.getErrorMessage()
+            _, datum = held.point
+            self._failing[held.point] = (datum, failure.getErrorMessage())
         self._report()
 
     def _report(self) -> None:
@@ -256,11 +257,12 @@ class AddressMaintainer:
         if not self._failing:
             self._alarm(None)
             return
-        listed = [
-            f"{datum}: {reason}" for (_, datum), reason in list(self._failing.items())[:LISTED]
-        ]
-        rest = len(self._failing) - len(listed)
-        more = f"; and {rest} more" if rest else ""
+        by_reason: dict[str, list[str]] = {}
+        for subject, reason in list(self._failing.values())[:LISTED]:
+            by_reason.setdefault(reason.removesuffix("."), []).append(subject)
+        listed = [f"{', '.join(subjects)}: {reason}" for reason, subjects in by_reason.items()]
+        rest = len(self._failing) - LISTED
+        more = f"; and {rest} more" if rest > 0 else ""
         self._alarm(f"cannot renew {'; '.join(listed)}{more}")
         self._timers.ensure(RETRY, self._try_again)
 

@@ -133,7 +133,8 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
         yield f"this node keeps serving {name} while {reason}"
     for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
         if failing_system == name:
-            yield f"{name}: the release of {datum} is failing: {system.holdings[datum].error}"
+            error = str(system.holdings[datum].error).removesuffix(".")
+            yield f"{name}: the release of {datum} is failing: {error}"
     # A mismatch is no obstacle during a rollout, or while a new placement waits for its `delay`.
     if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)

@@ -134,6 +134,14 @@ class KernelLeaseTests(ProviderCase):
         assert_that(self.kernel.take_changes(), has_length(1))
         assert_that(self.problems[-1], equal_to(None))
 
+    def test_report_names_each_address_and_each_reason_once(self) -> None:
+        for datum in ("10.0.0.1", "10.0.0.2"):
+            self.run_call("alive", datum)
+            self.kernel.refused[on(datum)] = EPERM
+        self.pass_time(2)
+        expected = "cannot renew 10.0.0.1/32 on eth0, 10.0.0.2/32 on eth0: refused"
+        assert_that(self.problems[-1], equal_to(expected))
+
     def test_release_clears_the_report_of_a_refused_renewal(self) -> None:
         self.run_call("alive", "10.0.0.1")
         self.kernel.refused[on("10.0.0.1")] = EPERM

@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from flip.alarms import AlarmCode
 from flip.control import client
-from flip.errors import RequestRefused
+from flip.errors import HookFailed, RequestRefused
 from flip.monitoring import impairments
 from flip.simulation.distributions import Uniform
 from flip.wire.eligibility import ExclusionCause
@@ -155,6 +155,13 @@ class DrainWaitTests(CommandLineCase):
         self.start()
         self.fault("fail-hook n0/down", 0)
         self.drain(NOT_SERVED, "is failing")
+
+    def test_error_of_a_failing_release_ends_with_one_full_stop(self):
+        self.start()
+        self.fault("fail-hook n0/down", 0)
+        self.patch(HookFailed, "__str__", lambda error: "Refused.")
+        self.patch(HookFailed, "details", "Refused.")
+        self.drain(NOT_SERVED, "Refused.\n")
 
     def test_failing_acquisitions_fail(self):
         self.start()
