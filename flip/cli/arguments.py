@@ -189,12 +189,15 @@ def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedC
     """Return the cluster of ``-c``, with the committed placement if this host has it.
 
     :param file_only: behave as if ``--file-only`` were given.
-    :raises ConfigError: the file is invalid.
+    :raises ConfigError: the file is invalid, or is a join file and no revision completes it.
     """
     from flip.cli.committed import FILE_ALONE, PlacedCluster, as_committed
 
-    loaded, file = config.load_cluster(args.config, id=getattr(args, "id", None), environ={})
-    if file_only or args.file_only:
+    file_only = file_only or args.file_only
+    loaded, file = config.load_cluster(
+        args.config, id=getattr(args, "id", None), environ={}, allow_join_file=not file_only
+    )
+    if file_only:
         return PlacedCluster(loaded, file, FILE_ALONE)
     return as_committed(args.config, loaded, file)
 

@@ -22,9 +22,10 @@ from flip.config import Config
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.merge import merge
-from flip.config.loading import OWNERS_ONLY, assemble, read_document
+from flip.config.loading import OWNERS_ONLY, assemble, read_document, refuse_join_file
 from flip.config.parsing.document import Document
 from flip.config.unvalidated import locate, servers_of
+from flip.config.values import Problem
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
@@ -48,6 +49,17 @@ class PlacedCluster(NamedTuple):
     config: Config
     file: Values
     source: str
+
+
+class NodeSearch(NamedTuple):
+    """The result of looking for a running node with a given configuration.
+
+    :ivar control: the control socket of such a node, or None.
+    :ivar differs: whether instead a node of the same cluster runs a different configuration.
+    """
+
+    control: Path | None
+    differs: bool = False
 
 
 class _LocalNode(NamedTuple):
@@ -81,6 +93,8 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     """Combine a file with the revision of a node on this host that is in the same cluster.
 
     Without such a node, return `config` as it is.
+
+    :raises ConfigError: there is no such node, and the file is a join file.
     """
     places = _state_directories(path, file)
     for id, state, is_node_file in _local_nodes(path, places):
@@ -95,6 +109,10 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     reason = "no local node has a revision"
     if closed := _closed_directory(place.path / AGREEMENT for place in places):
         reason = f"this user may not read {closed}, which may hold a revision"
+        if config.joining:
+            message = f"missing, and {reason}; run this command as the node's user, or with sudo"
+            raise ConfigError(path, (Problem("cluster", message),))
+    refuse_join_file(path, config)
     return PlacedCluster(config, file, f"{FILE_ALONE}; {reason}")
 
 
@@ -120,14 +138,16 @@ def _with_edits(path: str, revision: Revision, wanted: Values) -> Revision:
     return with_file(revision, encode(revision), wanted)
 
 
-def running_node(path: str, cluster: PlacedCluster) -> Path | None:
-    """Return the control socket of a node on this host that has exactly this configuration."""
+def find_node(path: str, cluster: PlacedCluster) -> NodeSearch:
+    """Ask the nodes on this host for their configuration, and compare it with `cluster`."""
+    differs = False
     for control in _sockets(path):
         with suppress(FlipError, LookupError, TypeError):  # it hangs, or is too old
             answer = client.request(control, "config", timeout=STATUS_TIMEOUT)
             if _is_same(cluster, answer["revision"], answer["file"]):
-                return control
-    return None
+                return NodeSearch(control)
+            differs |= _shares_address(cluster.config, answer["file"])
+    return NodeSearch(None, differs)
 
 
 def forbidden_socket(path: str) -> Path | None:
@@ -161,10 +181,15 @@ def _is_same(cluster: PlacedCluster, revision: int, file: Values) -> bool:
     """Return whether a node's committed revision and settings are those of `cluster`."""
     if not cluster.config.revision:  # without a revision, only the settings can be compared
         return equivalent(shared(cluster.file), file)
-    # A different cluster may have the same revision number, but shares no server address.
+    # A different cluster may have the same revision number.
+    return revision == cluster.config.revision and _shares_address(cluster.config, file)
+
+
+def _shares_address(config: Config, file: Values) -> bool:
+    """Return whether both have a server with the same address and port, and so are one cluster."""
     theirs = {(server.ip, server.port) for server in layout(file).servers.values()}
-    ours = {(server.ip, server.port) for server in cluster.config.servers.values()}
-    return revision == cluster.config.revision and not ours.isdisjoint(theirs)
+    ours = {(server.ip, server.port) for server in config.servers.values()}
+    return not ours.isdisjoint(theirs)
 
 
 def _sockets(path: str) -> list[Path]:
@@ -208,7 +233,8 @@ def _wanted(
     :param is_node_file: whether `file` is the one that the running node uses.
     """
     base = base_of(state)
-    if equivalent(file, revision.file):
+    is_join_file = "cluster" not in file
+    if is_join_file or equivalent(file, revision.file):
         return revision.file, ""
     # If the base is unknown, the node's own file is assumed to be merely outdated.
     is_unedited = is_node_file if base is None else equivalent(file, base)

@@ -68,11 +68,13 @@ def load_cluster(
     id: str | None = None,
     environ: Mapping[str, str] = os.environ,
     most: int | None = None,
+    allow_join_file: bool = False,
 ) -> tuple[Config, Mapping[str, Any]]:
     """Load a configuration file for a caller that needs only the cluster-wide settings.
 
     :param id: the server ID to load the file as; defaults to the first server.
     :param most: the size limit in bytes, measured as compact JSON.
+    :param allow_join_file: accept a file without a `cluster` section.
     :returns: the configuration and its JSON value, because `path` may be a pipe that can be read
         only once.
     :raises ConfigError: as with `load`, or if the file has no `cluster` section.
@@ -82,13 +84,19 @@ def load_cluster(
         _check_size(path, document.value, most)
     first = next(iter(servers_of(document.value)), None)
     config = from_document(path, document, id or first, environ, needs_socket=False)
+    if not allow_join_file:
+        refuse_join_file(path, config)
+    return config, document.value
+
+
+def refuse_join_file(path: Path | str, config: Config) -> None:
+    """Raise `ConfigError` if `config` comes from a file without a `cluster` section."""
     if config.joining:
         message = (
             "missing, so this file can only be used to join a cluster; run 'flip config' on a"
             " running node to print the committed configuration"
         )
         raise ConfigError(str(path), (Problem("cluster", message),))
-    return config, document.value
 
 
 def _check_size(path: Path | str, value: Any, most: int) -> None:

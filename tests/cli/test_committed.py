@@ -82,13 +82,14 @@ class CommittedTests(CommandCase):
             Paths, "_state_dir", lambda paths: self.state / "user" if paths._user else of_service
         )
 
-    def run_node(self, journal):
+    def run_node(self, journal, **answers):
         status = {"id": "n0", "config": {"path": self.write()}, "journal": {"path": journal}}
+        answers["status"] = status
 
         def request(path, command, **fields):
-            if command != "status":
+            if command not in answers:
                 raise RequestRefused("Unknown command")
-            return status
+            return answers[command]
 
         self.patch(committed, "answering_sockets", lambda: [Path("n0")])
         self.patch(client, "request", request)
@@ -109,6 +110,52 @@ class CommittedTests(CommandCase):
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.state)
         assert_that(self.text(), contains_string("no local node has a revision"))
+
+    def test_edited_file_is_told_apart_from_a_node_that_does_not_answer(self):
+        self.description = with_data(self.description, "new", *data_of(self.description))
+        self.run_node(":memory:", config={"revision": 2, "file": self.revision.file})
+        text = self.text()
+        assert_that(text, contains_string("the file differs from what it runs"))
+        assert_that(text, contains_string("--dry-run"))
+        assert_that(text, not_(contains_string("No node")))
+
+    def test_node_of_another_cluster_is_not_said_to_differ_from_the_file(self):
+        self.run_node(
+            ":memory:", config={"revision": 2, "file": json.loads(encode(self.revision.file))}
+        )
+        for server in self.description["servers"].values():
+            server["ip"] = server["ip"].replace("10.", "11.")
+        assert_that(self.text(), contains_string("No node with this configuration answers"))
+
+    def use_join_file(self):
+        del self.description["cluster"]
+        servers = self.description["servers"]
+        self.description["servers"] = {
+            id: {"ip": server["ip"], "port": server["port"]} for id, server in servers.items()
+        }
+
+    def test_join_file_gives_the_committed_placement(self):
+        self.use_join_file()
+        assert_that(self.owners(), equal_to(self.revision.homes["ip"]))
+        answer = json.loads(self.output("simulate", "--duration", "5", "--json"))
+        assert_that(answer["placement"], contains_string("revision 2"))
+
+    def expect_refusal(self, text, *words):
+        with self.assertRaises(SystemExit) as raised:
+            raise SystemExit(self.flip("plan", "-c", self.write(), *words))
+        assert_that(raised.exception.code, equal_to(2))
+        assert_that(self.err.getvalue(), contains_string(text))
+
+    def test_join_file_without_a_revision_is_refused(self):
+        self.use_join_file()
+        self.expect_refusal("only be used to join", "--file-only")
+        (self.state / AGREEMENT).unlink()
+        self.expect_refusal("only be used to join")
+
+    def test_join_file_with_hidden_state_is_refused_with_the_remedy(self):
+        self.use_join_file()
+        self.deny(self.state.parent)
+        self.expect_refusal("with sudo")
 
     def deny(self, directory):
         """Make a directory unsearchable, even for root."""

@@ -156,12 +156,18 @@ def _scenarios(
     args: argparse.Namespace, cluster: PlacedCluster, failures: Sequence[frozenset[str]]
 ) -> tuple[list[PlanScenario], PlanBasis]:
     """Return a scenario for each set of failed nodes; from a running node, if there is one."""
-    from flip.cli.committed import running_node
+    from flip.cli.committed import find_node
 
     config = cluster.config
     if args.file_only:
         return _assumed(config, failures, "No node was asked.")
-    control = running_node(args.config, cluster)
+    control, differs = find_node(args.config, cluster)
+    if differs:
+        reason = (
+            "A node runs on this host, but the file differs from what it runs."
+            f" 'flip apply --dry-run {args.config}' shows the differences."
+        )
+        return _assumed(config, failures, reason)
     if control is None:
         return _assumed(config, failures, _why_no_node(args.config))
     scenarios = [sorted(down) for down in failures]

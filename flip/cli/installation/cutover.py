@@ -132,6 +132,7 @@ def _positive(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
+    from flip.config.loading import refuse_join_file
     from flip.cutover.checklist import Checklist
     from flip.cutover.host import LinuxHost
     from flip.cutover.preflight import CutoverScope
@@ -140,6 +141,7 @@ def run(args: argparse.Namespace) -> int:
     if sys.platform != "linux" or os.geteuid() != 0:
         raise CutoverFailed("It needs root on Linux. Run it with sudo.")
     config = load_config(args)
+    or_exit(lambda: refuse_join_file(args.config, config))  # the checks need its systems
     args.file_only = False  # `load_placed` reads this option, which this command does not have
     cluster = or_exit(lambda: load_placed(args)).config
     scope = CutoverScope(cluster, config.id, args.without)
