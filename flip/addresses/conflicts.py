@@ -203,6 +203,7 @@ class ConflictDetector:
         a reply to a probe sent while held       duplicate
         silence, while it is noted               clear
         `SILENT_PROBES` silent probes in a row   clear
+        a release, outside a waiting system      clear; a probe in flight is ignored
         a release, seen around the next probe    probed again if still wanted; otherwise clear
         `_forget`                                clear; a probe in flight is ignored
 
@@ -353,6 +354,13 @@ class ConflictDetector:
     def acquired(self, points: Iterable[Point]) -> None:
         """Schedule a probe of newly acquired data points, to detect duplicates."""
         self._enqueue(points)
+
+    def discard_findings(self, point: Point) -> None:
+        """Stop reporting a released data point, because its next owner may have answered."""
+        if self._is_waiting(point):
+            self._set_duplicate(point, None)  # the reply still blocks the next acquisition
+        elif point in self.answered or point in self._probes:
+            self._forget(point)
 
     def _enqueue(self, points: Iterable[Point]) -> None:
         """Queue held data points for `_probe_acquired`, and void their earlier results."""

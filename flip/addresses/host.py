@@ -110,6 +110,9 @@ class HostObserver(PointObserver, Protocol):
     def acquired(self, points: Sequence[Point]) -> None:
         """Handle newly acquired data points, after their calls have returned."""
 
+    def released(self, point: Point) -> None:
+        """Handle a data point that this node has just stopped holding."""
+
     def detected(self, moved: Sequence[Point]) -> None:
         """Handle newly detected interfaces, given the held data points that must move."""
 
@@ -150,6 +153,7 @@ class HostAddresses:
             batch=batch,
             acquired=observers.acquired,
             config_of=self.detector.config_of,
+            released=observers.released,
         )
         not_renewed = partial(set_address_alarm, alarm, AlarmCode.ADDRESS_NOT_RENEWED)
         self.maintainer = AddressMaintainer(
@@ -200,6 +204,10 @@ class _Observers(list[HostObserver]):
     def acquired(self, points: Sequence[Point]) -> None:
         for observer in self:
             observer.acquired(points)
+
+    def released(self, point: Point) -> None:
+        for observer in self:
+            observer.released(point)
 
     def detected(self, moved: Sequence[Point]) -> None:
         for observer in self:

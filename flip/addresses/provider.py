@@ -121,6 +121,7 @@ class AddressProvider:
     :param recorded: the data points that the previous run held, according to the journal.
     :param batch: returns a context in which the journal writes of many results become one.
     :param acquired: called with newly acquired data points.
+    :param released: called with a held data point when its `down` begins.
     :param config_of: returns the config of a call, with the detected interface if it names none.
     :ivar ready: whether the kernel is available.
     :ivar cohosts: returns the config with which each cohost acquires a data point, by node.
@@ -139,10 +140,12 @@ class AddressProvider:
         batch: Callable[[], AbstractContextManager[None]],
         acquired: Callable[[Sequence[Point]], None] = lambda points: None,
         config_of: Callable[[HookCall], str] = lambda call: call.config,
+        released: Callable[[Point], None] = lambda point: None,
     ) -> None:
         self.ready = False
         self.cohosts: Callable[[str, str], Mapping[str, object]] = lambda system, datum: {}
         self._acquired = acquired
+        self._released = released
         self._config_of = config_of
         self._clock = clock
         self._kernel = kernel
@@ -319,9 +322,12 @@ class AddressProvider:
     def _prepare_down(self, job: AddressJob, present: Collection[Address]) -> None:
         """Stop holding a data point, and compute the removals."""
         addresses = job.assignment.addresses
+        was_held = job.point in self._managed
         # If this run never held the data point, its clients have already moved elsewhere.
-        resets = job.assignment.resets and job.point in self._managed
+        resets = job.assignment.resets and was_held
         self._managed.forget(job.point)  # otherwise the removed addresses would be restored
+        if was_held:
+            self._released(job.point)
         ours = [
             RemoveAddress(address, resets)
             for address in addresses

@@ -364,6 +364,10 @@ class AddressService:
         self._conflicts.acquired(filter(self._has_one_owner, points))
         self._duplicates.sweep_soon()
 
+    def released(self, point: Point) -> None:
+        """Stop reporting another host that answers for a data point."""
+        self._conflicts.discard_findings(point)
+
     def lost(self, points: Sequence[Point]) -> None:
         """Let the reconciler decide whether to acquire data points again."""
         self._reconciler.lose(points)
