@@ -398,6 +398,7 @@ class Node(OrderedService):
             grants=leases,
             voter_poll=self._voter_poll,
             is_local=self._is_local,
+            surveyor=self._surveyor,
         )
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view = reconciler.cluster_view

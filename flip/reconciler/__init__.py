@@ -13,8 +13,8 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
 3. Eligibility: whether this node may own the data points of a system.
        drains, eligibility, failback, pauses, quarantine, readiness, roles
 4. One system: places its data points, and runs and verifies their hooks.
-       attempts, claim_conflicts, hook_dispatch, hook_outcomes, placement, release_pacing,
-       situations, starts, system, system_gates, verification
+       active_units, attempts, claim_conflicts, hook_dispatch, hook_outcomes, placement,
+       release_pacing, situations, starts, system, system_gates, verification
 5. All systems: the reconciler itself, and what concerns several systems or configurations.
        alarms, former_holders, lease_barriers, mismatch, orphaned, overlap, reannouncer, reconciler,
        succession, summary_exchange

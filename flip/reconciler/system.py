@@ -36,6 +36,7 @@ from flip.exclusive.voter_poll import VoterPoll
 from flip.journal.journal import Held, Journal
 from flip.programs.call import Hook
 from flip.programs.runner import Runner
+from flip.reconciler.active_units import Surveyor
 from flip.reconciler.attempts import Attempts, RunTimes
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
@@ -94,6 +95,7 @@ class SystemReconciler:
         runner: Runner,
         verify_runner: Runner,
         voter_poll: VoterPoll | None = None,
+        surveyor: Surveyor | None = None,
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
@@ -120,7 +122,14 @@ class SystemReconciler:
             resource_table, clock, runner, permit, self._hook_queue, quarantine, journal
         )
         self._verifier = Verification(
-            resource_table, clock, scheduler, self._due, verify_runner, quarantine, journal
+            resource_table,
+            clock,
+            scheduler,
+            self._due,
+            verify_runner,
+            quarantine,
+            journal,
+            surveyor,
         )
         self.starts = self._verifier.starts
         outcomes = HookOutcomes(

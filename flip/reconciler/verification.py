@@ -23,6 +23,7 @@ from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
 from flip.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.programs.runner import Provider, Runner
+from flip.reconciler.active_units import ActiveUnits, Surveyor
 from flip.reconciler.attempts import AttemptResult, attempt
 from flip.reconciler.holding import CHECK as CHECK
 from flip.reconciler.hook_queue import (
@@ -74,6 +75,7 @@ class Verification:
     different hook. Its result never causes a release directly.
 
     :param runner: runs the hook, even in exclusive systems, because it has no lease deadline.
+    :param surveyor: queries systemd; without it, a hook checks the units of each data point.
     """
 
     def __init__(
@@ -85,6 +87,7 @@ class Verification:
         runner: Runner,
         quarantine: Quarantine,
         journal: Journal,
+        surveyor: Surveyor | None = None,
     ) -> None:
         self.starts = Starts(resource_table, clock, scheduler)
         self._resource_table = resource_table
@@ -94,6 +97,7 @@ class Verification:
         self._runner = runner
         self._quarantine = quarantine
         self._journal = journal
+        self._active_units = ActiveUnits(resource_table, surveyor)
         self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
         self._round = _Round.NONE
         self._early: dict[str, Holding] = {}  # the running early verifications
@@ -104,9 +108,7 @@ class Verification:
             concurrency=self._concurrency,
             stuck_after=self._stuck_after,
         )
-        self._loop = repeating(
-            clock, self._begin_round, f"looking after {resource_table.system.name}"
-        )
+        self._loop = repeating(clock, self._tick, f"looking after {resource_table.system.name}")
 
     def start(self) -> None:
         """Start verifying every `check_interval`, if there is anything to verify."""
@@ -215,6 +217,20 @@ class Verification:
         _log.info("{system}: {datum} is already active on this node", system=name, datum=datum)
         return AttemptResult.HELD
 
+    def _tick(self) -> None:
+        """Begin a periodic round; in a system with units, after a query of their states."""
+        if not self._resource_table.system.units:
+            self._begin_round()
+            return
+        begun = Deferred.fromCoroutine(self._query_and_begin_round())
+        begun.addErrback(lambda failure: _log.failure("unexpected error in a round", failure))
+
+    async def _query_and_begin_round(self) -> None:
+        # An answer may be older than the verification that uses it, so it confirms no start.
+        await self._active_units.refresh(excepted=self.starts.unconfirmed())
+        if self._loop.running:
+            self._begin_round()
+
     def _begin_round(self) -> None:
         """Queue the held data points for a periodic round, unless a round is running."""
         if self._round is _Round.EARLY:
@@ -316,7 +332,7 @@ class Verification:
         system = table.system
         calls = list(table.verifications(datum))
         remaining = deque(
-            (call, repair) for call, repair in calls if not (early and call.hook.provided)
+            (call, repair) for call, repair in calls if self._is_needed(call, early=early)
         )
         failure = None
         cut_short = False
@@ -343,6 +359,12 @@ class Verification:
             return None
         self.starts.failed(datum, failure.details)
         return _FailedCall(call, repair, failure)
+
+    def _is_needed(self, call: HookCall, *, early: bool) -> bool:
+        """Return whether a verification has to run one of its calls."""
+        if call.hook.provided:
+            return not early
+        return not (call.hook.units and self._active_units.covers(call.datum))
 
     def _differ(
         self, datum: str, before: System, calls: list[tuple[HookCall, ServiceRepair]]

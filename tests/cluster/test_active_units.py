@@ -1,0 +1,158 @@
+"""The one query per system that replaces a hook per data point while all units are active."""
+
+from collections import Counter
+
+from hamcrest import assert_that, empty, equal_to, has_key, has_length, is_not
+from twisted.internet.defer import Deferred
+
+from flip.reconciler.active_units import ActiveUnits
+from flip.reconciler.reconciler import Reconciler
+from flip.simulation import hooks
+from flip.units.findings import Survey
+from tests.cluster.service_case import ServiceCase, Steps, described
+
+INTERVAL = 2
+JOBS = {"data": ["a", "b", "c"], "units": ["job@.service"]}
+ALL_ACTIVE = Survey(active=frozenset(f"job@{datum}.service" for datum in JOBS["data"]))
+
+
+class ActiveUnitsTests(ServiceCase):
+    def setUp(self):
+        super().setUp()
+        self.checks = Counter()  # the runs of the units hook for the event "check", by data point
+        self.queries = []  # the system of each
+        self.pending = []  # the queries that the test has to answer
+        self.answer = "true"  # or "silent", "error", or a `Survey`
+        run_units = hooks.run_units
+        construct = ActiveUnits.__init__
+
+        def count_checks(machine, call, *callbacks):
+            if call.event == "check":
+                self.checks[call.datum] += 1
+            run_units(machine, call, *callbacks)
+
+        def intercept(active_units, table, surveyor):
+            construct(active_units, table, lambda *arguments: self.query(surveyor, *arguments))
+
+        self.patch(hooks, "run_units", count_checks)
+        self.patch(ActiveUnits, "__init__", intercept)
+
+    def query(self, surveyor, systems, permissions):
+        self.queries += [system.name for system in systems]
+        if self.answer == "true":
+            return surveyor(systems, permissions)
+        if self.answer == "error":
+            raise RuntimeError
+        if self.answer == "silent":
+            self.pending.append(Deferred())
+            return self.pending[-1]
+        return self.answer
+
+    def settled(self, **settings):
+        self.running(**JOBS, **settings)
+        self.world.run(2 * INTERVAL)
+        self.checks.clear()
+        self.queries.clear()
+
+    def expect_repair_of_only(self, datum):
+        self.fault(f"crash-unit n0/job@{datum}.service")
+        self.expect_steps(2 * INTERVAL + 0.5, f"n0 +job@{datum}.service")
+
+    def test_owner_makes_one_query_per_round_and_runs_no_hook(self):
+        self.settled()
+        self.world.run(10 * INTERVAL)
+        assert_that((self.queries, self.checks), equal_to((["ip"] * 10, {})))
+
+    def test_hook_runs_only_for_the_data_point_that_has_failed(self):
+        self.settled()
+        self.expect_repair_of_only("b")
+        assert_that(set(self.checks), equal_to({"b"}))
+
+    def test_every_unit_of_a_data_point_must_be_active(self):
+        self.running(data=["a"], units=["first@.mount", "job@.service"])
+        self.world.run(2 * INTERVAL)
+        self.expect_repair_of_only("a")
+
+    def test_failed_query_restarts_nothing_and_hides_no_crash(self):
+        """One unit that systemctl cannot read makes the query fail for all."""
+        self.settled()
+        self.answer = Survey(running=None)
+        self.expect_steps(5 * INTERVAL)
+        self.expect_repair_of_only("c")
+
+    def test_unexpected_error_in_the_query_hides_no_crash(self):
+        self.settled()
+        self.answer = "error"
+        self.expect_repair_of_only("c")
+        assert_that(self.flushLoggedErrors(RuntimeError), is_not(empty()))
+
+    def test_silence_restarts_nothing_hides_no_crash_and_is_not_asked_again(self):
+        self.settled()
+        self.answer = "silent"
+        self.expect_steps(5 * INTERVAL)
+        self.expect_repair_of_only("a")
+        assert_that(self.pending, has_length(1))
+
+    def test_answer_does_not_count_for_a_data_point_whose_hook_has_run_since(self):
+        self.settled()
+        self.answer = "silent"
+        self.world.run(2 * INTERVAL)
+        self.expect_repair_of_only("a")
+        self.world.run(2.5 * INTERVAL)
+        self.checks.clear()
+        self.pending[0].callback(ALL_ACTIVE)
+        self.world.run(0.1)
+        assert_that(self.checks, equal_to({"a": 1}))
+
+    def test_answer_does_not_count_for_a_data_point_whose_hook_was_running(self):
+        self.settled()
+        self.fault("slow-start n0/job@a.service:7s", "crash-unit n0/job@a.service")
+        self.world.run(2 * INTERVAL)
+        self.answer = "silent"
+        self.expect_steps(5 * INTERVAL + 0.5, "n0 +job@a.service")
+        self.checks.clear()
+        self.pending[0].callback(ALL_ACTIVE)
+        self.world.run(0.1)
+        assert_that(self.checks, equal_to({"a": 1}))
+
+    def test_answer_confirms_no_start(self):
+        self.answer = ALL_ACTIVE
+        self.settled()
+        system = self.world["n0"].running_node.parts.reconciler.systems["ip"]
+        system.starts.add("a", repair=False)
+        self.fault("crash-unit n0/job@a.service")
+        self.world.run_until(lambda: self.steps.seen, 2 * INTERVAL)
+        assert_that(system.starts.unconfirmed(), has_key("a"))
+
+    def test_paused_system_is_not_queried(self):
+        self.settled()
+        self.world["n0"].running_node.parts.reconciler.systems["ip"].pause(True)
+        self.world.run(3 * INTERVAL)
+        assert_that(self.queries, empty())
+
+
+class ThreadTests(ServiceCase):
+    def test_silent_systemd_occupies_one_thread_for_all_systems(self):
+        description = described(**JOBS)
+        other = {"type": "failover", "data": ["d"], "units": ["other.service"]}
+        description["cluster"]["system"]["other"] = other
+        for server in description["servers"].values():
+            server["systems"] = ["ip", "other"]
+        blocked = []
+
+        def block(systems, permissions):
+            blocked.append(Deferred())
+            return blocked[-1]
+
+        construct = Reconciler.__init__
+        self.patch(
+            Reconciler,
+            "__init__",
+            lambda *arguments, **options: construct(*arguments, **options | {"surveyor": block}),
+        )
+        self.world = self.cluster(description)
+        steps = Steps(self.world)
+        self.world.start()
+        self.world.run(10 * INTERVAL)
+        assert_that({step.split()[0] for step in steps.seen}, equal_to({"n0"}))
+        assert_that((len(steps.seen), len(blocked)), equal_to((4, 1)))
