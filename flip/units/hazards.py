@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from flip.config import System
+from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
 from flip.unit_names import instance
@@ -18,6 +19,7 @@ from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
 from flip.units.mounts import unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
+LONGEST_ADVISED_STOP = 3600  # seconds; a lease that waits for a longer one is of no use
 STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec"
 # `STARTS` name the units that a unit starts, and `STARTERS` those that start it.
 PROPERTIES = ",".join(
@@ -183,13 +185,17 @@ def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
     slow = [
         f"{name} ({span})" for name, span in spans.items() if seconds(span) > system.hook_timeout
     ]
-    if slow:
-        yield (
-            f"the stop timeout of {', '.join(slow)} is longer than hook_timeout"
-            f" ({system.hook_timeout:g} s), so a different host may start before this one has"
-            ' stopped; set "fence": "watchdog", lower TimeoutStopSec (TimeoutSec for a mount), or'
-            " raise hook_timeout, which slows every failover"
-        )
+    if not slow:
+        return
+    advice = 'set "fence": "watchdog", or lower TimeoutStopSec (TimeoutSec for a mount)'
+    longest = max(map(seconds, spans.values()))
+    if longest <= LONGEST_ADVISED_STOP:
+        advice += f", or {hook_timeout_advice(system, longest)}, which slows every failover"
+    yield (
+        f"the stop timeout of {', '.join(slow)} is longer than hook_timeout"
+        f" ({system.hook_timeout:g} s), so a different host may start before this one has"
+        f" stopped; {advice}"
+    )
 
 
 def seconds(span: str) -> float:

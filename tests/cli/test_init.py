@@ -18,12 +18,21 @@ from tempfile import mkdtemp
 from types import SimpleNamespace
 from unittest import SkipTest
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, starts_with
+from hamcrest import (
+    assert_that,
+    close_to,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    starts_with,
+)
 
 import flip
 from flip.cli.installation import init_settings, invitation
 from flip.config import identity, paths
-from flip.config.loading import read_document
+from flip.config.loading import from_document, read_document
+from flip.exclusive.lease import LeaseTerms
 from flip.guard import device
 from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import Inspection
@@ -94,6 +103,20 @@ class InitTests(CommandCase):
         self.move_to("192.0.2.2")
         self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
         self.assert_refused(options, "at least 19000")
+
+    def test_units_with_a_vip_get_a_lease_that_keeps_the_usual_margins(self):
+        assert_that(self.init(f"{THREE} --unit a.service"), equal_to(0))
+        system = from_document(self.file, read_document(self.file), "web1").systems["service"]
+        terms = LeaseTerms.of(system)
+        assert_that((system.lease, system.hook_timeout), equal_to((14, 10)))
+        assert_that(terms.permit, close_to(3.7, 1e-9))
+
+    def test_other_systems_with_units_have_no_lease_in_the_file(self):
+        without_vip = THREE.replace(" --vip 192.0.2.10", "")
+        for options in (PAIR, without_vip):
+            self.move_to("192.0.2.1")
+            assert_that(self.init(f"{options} --unit a.service"), equal_to(0))
+            assert "lease" not in read_document(self.file).value["cluster"]["system"]["service"]
 
     def test_file_has_comments_and_a_kernel_lease_but_no_key_or_witness(self):
         self.line()

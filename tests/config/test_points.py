@@ -226,7 +226,7 @@ class LimitTests(PointsCase):
     def test_large_group_with_a_short_hook_timeout_warns(self) -> None:
         self.ip["hook_timeout"] = 500
         self.ip["data"] = ["z", [f"10.0.0.{n}" for n in range(6)]]
-        message = "each of the 6 hooks of group 10.0.0.0 gets only 83 ms; increase hook_timeout"
+        message = "each of the 6 hooks of group 10.0.0.0 gets only 83 ms; raise hook_timeout to 600"
         assert_that(self.warnings(), equal_to([f"{DATA}[1]: {message}"]))
 
 

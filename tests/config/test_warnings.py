@@ -455,7 +455,7 @@ class IneffectiveSettingTests(ConfigurationCase):
 
     def test_hook_timeout_that_looks_like_seconds_warns(self) -> None:
         self.systems["ip"]["hook_timeout"] = 30
-        expected = "30 ms is too short for most hooks to start; increase it"
+        expected = "30 ms is too short for most hooks to start; raise hook_timeout to 100"
         assert_that(self.warnings(), equal_to([f"cluster.system.ip.hook_timeout: {expected}"]))
 
     def test_tcp_check_that_only_connects_warns(self) -> None:

@@ -123,6 +123,21 @@ class HazardTests(UnitsCase):
         self.expect("a.service")
         assert_that([*map(seconds, ("", "500ms", "1h 2min 1.5s"))], equal_to([0, 0.5, 3721.5]))
 
+    def test_advice_for_a_slow_stop_names_a_lease_that_is_valid_and_ends_the_warning(self):
+        self.systemd.install("a.service", TimeoutStopUSec="1min 30s")
+        vip = {"provider": "address", "config": {"interface": "eth0"}, "data": ["192.0.2.20"]}
+        cases = ((vip | {"lease": 14_000}, 94_000), (vip, 103_000), ({}, 183_000))
+        for settings, lease in cases:
+            advice = f"raise hook_timeout to 90000 and lease to {lease},"
+            self.expect("a.service", advice, exclusive=True, **settings)
+            raised = settings | {"hook_timeout": 90_000, "lease": lease}
+            self.expect("a.service", exclusive=True, **raised)
+
+    def test_unlimited_stop_gets_no_advice_to_raise_hook_timeout(self):
+        self.systemd.install("a.service", TimeoutStopUSec="infinity")
+        ((_, text),) = hazards(Systemd(), self.configure("a.service", exclusive=True))
+        assert_that(text, is_not(contains_string("raise")))
+
 
 class CheckTests(UnitsCase):
     UID = 0

@@ -47,6 +47,9 @@ KEY_FILE = "flip.key"
 SYSTEM = "ip"  # the name of the new system if it has only VIPs
 SERVICE = "service"  # its name if it has units
 KERNEL_LEASE = 3000  # milliseconds; `SYSTEM_COMMENTS` explains the setting
+# Milliseconds, for units with a VIP and no fence: 10.3 s for the stop, and the 3.7 s that the
+# owners of other exclusive systems survive without their voters.
+SERVICE_LEASE = 14_000
 _FEWEST_FOR_LEASES = 3  # nodes; in a pair, a lease needs both, so nothing would fail over
 
 HEADER = """\
@@ -77,7 +80,7 @@ SERVICE_COMMENTS: Comments = {
     ("failback",): "The units do not move back to a node that returns, until 'flip move'.",
     ("exclusive",): "A majority of the nodes must grant a lease, so that only one runs the units.",
     ("fence",): "The watchdog device resets an owner that has not released when its lease ends.",
-    ("lease",): "Milliseconds. The watchdog device is too slow for a shorter lease.",
+    ("lease",): "Milliseconds that a failover waits. It must outlast hook_timeout, or the fence.",
     ("units",): "Started in this order, before any VIP. After an edit, run 'flip allow' as root.",
 }
 COMMENTS: Comments = {
@@ -155,6 +158,8 @@ def _service_system(
             system["lease"] = lease
     if not interfaces:
         return system | {"data": [SERVICE], "units": args.unit}
+    if is_exclusive and not args.fence:
+        system["lease"] = SERVICE_LEASE
     if len(set(interfaces)) > 1:
         raise UnusableOption("with --unit, all VIPs must be on one interface; add the others later")
     config: dict[str, Any] = {"interface": interfaces[0]}

@@ -8,6 +8,7 @@ whose input is in `parts.lost`, so that one mistake is reported only once.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 
 from flip.config.declarations import (
@@ -27,6 +28,7 @@ from flip.config.sections.points import ids
 from flip.config.sections.units import has_service
 from flip.config.settings import ping_timeout
 from flip.config.validation.partial import PartialDocument, Section
+from flip.config.values import System
 
 MAX_DATUM = 256  # bytes; a lease request for one data point must fit the smallest `max_packet`
 # A fenced lease has three equal parts: renewal, and two for the release and the watchdog device.
@@ -91,6 +93,22 @@ def _shortest_lease_formula(top: Section, system: Section) -> str:
         f"the larger of {SHORTEST_EXCLUSIVE_LEASE} and ping_timeout {ping:g}"
         f" + kernel rounding {WHOLE_SECOND} + {margin}"
     )
+
+
+def hook_timeout_advice(system: System, needed: float) -> str:
+    """Return the advice to raise `hook_timeout` to `needed` seconds, with the matching `lease`.
+
+    That lease exceeds its minimum by at least as much as the present one, so the owner survives as
+    long without its voters.
+    """
+    timeout = math.ceil(round(needed * 1000, 3))
+    advice = f"raise hook_timeout to {timeout}"
+    if not system.exclusive or system.fence is not None:
+        return advice
+    added = timeout - system.hook_timeout * 1000
+    times_counted = 2 if system.provider is None else 1  # see `shortest_lease`
+    new_lease = math.ceil(round(system.lease * 1000 + times_counted * added, 3))
+    return f"{advice} and lease to {new_lease}"
 
 
 def voters(servers: Sequence[str], system: Section) -> tuple[str, ...]:

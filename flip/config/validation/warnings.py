@@ -24,6 +24,7 @@ from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.redaction import redact_urls
 from flip.config.sections.address_settings import sweep
 from flip.config.sections.checks import penalty_size
+from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
@@ -246,7 +247,8 @@ def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
         path = ("cluster", "system", name)
         if system.hook_timeout < SHORT_HOOK:
             message = f"{system.hook_timeout * 1000:g} ms is too short for most hooks to start"
-            yield ValidationIssue((*path, "hook_timeout"), f"{message}; increase it")
+            advice = hook_timeout_advice(system, SHORT_HOOK)
+            yield ValidationIssue((*path, "hook_timeout"), f"{message}; {advice}")
         elif system.special:
             yield from _short_group_hooks(system, path)
 
@@ -259,7 +261,8 @@ def _short_group_hooks(system: System, path: JsonPath) -> Iterator[ValidationIss
         each = system.hook_timeout / count
         if count > 1 and each < SHORT_HOOK:
             message = f"each of the {count} hooks of group {id} gets only {each * 1000:.0f} ms"
-            yield ValidationIssue((*path, "data", at), f"{message}; increase hook_timeout")
+            advice = hook_timeout_advice(system, count * SHORT_HOOK)
+            yield ValidationIssue((*path, "data", at), f"{message}; {advice}")
 
 
 def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
