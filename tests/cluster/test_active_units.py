@@ -85,6 +85,20 @@ class ActiveUnitsTests(ServiceCase):
         self.answer = "error"
         self.expect_repair_of_only("c")
         assert_that(self.flushLoggedErrors(RuntimeError), is_not(empty()))
+        self.answer = "true"
+        self.world.run(3 * INTERVAL)
+        self.checks.clear()
+        self.world.run(2 * INTERVAL)
+        assert_that(self.checks, empty())
+
+    def test_answer_after_a_stop_begins_no_round(self):
+        self.settled()
+        self.answer = "silent"
+        self.world.run_until(lambda: self.pending, INTERVAL)
+        self.world["n0"].running_node.parts.reconciler.systems["ip"].stop()
+        self.pending[0].callback(Survey())
+        self.world.run(INTERVAL)
+        assert_that(self.checks, empty())
 
     def test_silence_restarts_nothing_hides_no_crash_and_is_not_asked_again(self):
         self.settled()
