@@ -12,6 +12,7 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 BASE = Path(os.environ.get("HOSTS_BASE") or ROOT / "build" / "hosts-base").resolve()
 BASE_PACKAGES = "systemd-sysv,dbus,libpam-systemd,polkitd,iproute2,procps,python3"
 RELEASE, NEXT_RELEASE = "bookworm", "trixie"  # Debian 12 and 13
+PREVIOUS_RELEASE = "bullseye"  # Debian 11
 GATEWAY = "192.0.2.254"  # also the address of the client
 COMMAND_LIMIT = 300  # seconds
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
@@ -55,28 +56,32 @@ def build_base(release=RELEASE):
         partial = base.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
         partial.mkdir(parents=True)
-        options = ["--variant=minbase", f"--include={BASE_PACKAGES}", release, partial]
+        packages = BASE_PACKAGES
+        if release == PREVIOUS_RELEASE:
+            packages = packages.replace("polkitd", "policykit-1")
+        options = ["--variant=minbase", f"--include={packages}", release, partial]
         output("unshare", "--mount", "debootstrap", *options, *mirrors.split()[:1])
         partial.rename(base)
     return base
 
 
-def derive_tree(words, script):
+def derive_tree(words, script, release=RELEASE):
     """Return a copy of the base in which a script has run, which is created on first use."""
-    tree = build_base().with_name("-".join([BASE.name, *words]))
+    base = build_base(release)
+    tree = base.with_name("-".join([base.name, *words]))
     if not tree.exists():
         partial = tree.with_suffix(".partial")
         shutil.rmtree(partial, ignore_errors=True)
-        output("cp", "-a", BASE, partial)
+        output("cp", "-a", base, partial)
         output("unshare", "--mount", "--pid", "--fork", "sh", "-ec", IN_TREE, partial, script)
         partial.rename(tree)
     return tree
 
 
-def build_tree(packages):
+def build_tree(packages, release=RELEASE):
     """Return the base with more packages."""
     install = f"apt-get -qq install --no-install-recommends {' '.join(packages)}"
-    return derive_tree(packages, f"apt-get -qq update; {install}; apt-get clean")
+    return derive_tree(packages, f"apt-get -qq update; {install}; apt-get clean", release)
 
 
 def build_tree_with_downloads(packages):

@@ -1,0 +1,66 @@
+"""Install flip on hosts with the commands of "Install with pip" in docs/start/install.md.
+
+The hosts have no network, so this machine downloads the libraries into a directory that stands in
+for PyPI. Only the first host uses it, to build the wheels that all hosts then install.
+"""
+
+import platform
+import shutil
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.hosts.machines import ROOT, output
+
+CREATE = "{python} -m venv /opt/flip"
+BUILD = "/opt/flip/bin/pip wheel -w wheels '.[https]'"
+INSTALL = "/opt/flip/bin/pip install --no-index --find-links wheels 'flip[https]'"
+SETUP = "/opt/flip/bin/flip setup"
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of root's login shell
+DESCRIBE = "import platform; print(platform.python_version(), platform.libc_ver()[1])"
+
+
+def install(hosts, python="python3"):
+    """Install flip from this checkout, and return what ``flip setup`` printed on each host.
+
+    :param python: the hosts' Python, with its `venv` module. Without git on the first host, flip's
+        version names no commit.
+    """
+    builder = hosts[0]
+    shared = builder.network.shared
+    for host in hosts:
+        host.environment["PATH"] = PATH
+    copy_checkout(shared / "checkout")
+    python_version, libc_version = builder.run(f"{python} -c '{DESCRIBE}'").split()
+    download_libraries(shared, python_version, libc_version)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda host: host.run(CREATE.format(python=python)), hosts))
+        builder.run(f"cd /mnt/checkout; export PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/index; {BUILD}")
+        list(pool.map(lambda host: host.run(f"cd /mnt/checkout; {INSTALL}"), hosts))
+        return list(pool.map(lambda host: host.run(SETUP), hosts))
+
+
+def copy_checkout(target):
+    """Copy the last commit, and the uncommitted changes."""
+    output(
+        "git", "-c", "advice.detachedHead=false", "clone", "-q", "--depth=1", ROOT.as_uri(), target
+    )
+    names = output("git", "-C", ROOT, "ls-files", "--cached", "--others", "--exclude-standard")
+    for name in names.splitlines():
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name)
+
+
+def download_libraries(shared, python_version, libc_version):
+    """Fill the directory `index` with what a platform needs to build and run the checkout."""
+    newest = int(libc_version.split(".")[1])
+    tags = ["manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, newest + 1))]
+    output(
+        *(sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:"),
+        f"--python-version={python_version}",
+        *(f"--platform={tag}_{platform.machine()}" for tag in tags),
+        f"--dest={shared / 'index'}",
+        "setuptools",
+        "wheel",
+        f"{shared / 'checkout'}[https]",
+    )
