@@ -24,7 +24,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slow-suite lan-suite $(SEED_RANGES)
-.PHONY: schedules fuzz quiet models lint types format bench failover partial-failures clean
+.PHONY: schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -128,6 +128,9 @@ failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install
 
 partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
+
+pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (root; about 15 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.pacemaker
 
 clean:           ## remove all generated files
 	rm -rf $(VENV) build dist *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache

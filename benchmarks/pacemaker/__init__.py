@@ -1,0 +1,1 @@
+"""flip beside Pacemaker, on hosts with systemd: ``python -m benchmarks.pacemaker``."""
