@@ -16,6 +16,7 @@ from hamcrest import assert_that, calling, contains_string, empty, equal_to, rai
 import flip
 import twisted
 from flip.cli.installation.setup import check_loadable, check_usable, write_caches
+from flip.config.settings import PORT
 from flip.errors import SetupFailed
 from flip.units.permissions import POLKIT_RULE
 from tests.cli.case import CommandCase
@@ -110,6 +111,19 @@ class SetupTests(CommandCase):
         before = self.snapshot()
         assert_that(self.install(), equal_to(0))
         assert_that(self.snapshot(), equal_to(before))
+
+    def test_firewalld_gets_a_service_definition_that_is_never_replaced(self):
+        self.install()
+        assert not (self.path / "etc/firewalld").exists()
+        (self.path / "etc/firewalld").mkdir()
+        assert_that(self.install(), equal_to(0))
+        definition = self.path / "etc/firewalld/services/flip.xml"
+        for protocol in ("udp", "tcp"):
+            port = f'<port protocol="{protocol}" port="{PORT}"/>'
+            assert_that(definition.read_text(), contains_string(port))
+        definition.write_text("edited")
+        assert_that(self.install("--force"), equal_to(0))
+        assert_that(definition.read_text(), equal_to("edited"))
 
     def test_files_of_flip_allow_are_updated_or_the_setup_fails(self):
         install_earlier_files(self.path)

@@ -29,6 +29,7 @@ CONFIGURATION = Path("etc/flip")
 UNIT_DIRECTORY = Path("etc/systemd/system")
 PACKAGED_UNIT = Path("usr/lib/systemd/system/flip.service")
 LINK = Path("usr/local/bin/flip")
+FIREWALLD = Path("etc/firewalld")
 
 USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of sysusers.d
 COMMAND_TIMEOUT = 300.0  # seconds; a reload of systemd can take minutes on a busy host
@@ -69,8 +70,9 @@ def add(subparsers: Any) -> None:
         "setup",
         help="install the system service after 'pip install'",
         description=f"Create the user {ACCOUNT}, /{CONFIGURATION}, the systemd units and the link"
-        f" /{LINK}. Run it as root after each installation or upgrade with pip; the Debian package"
-        " does not need it. It starts nothing, and does not replace files that were modified.",
+        f" /{LINK}, and define a service for firewalld if that is installed. Run it as root after"
+        " each installation or upgrade with pip; the Debian package does not need it. It starts"
+        " nothing, and does not replace files that were modified.",
         notes=["exit status: 0 everything is in place; 1 otherwise"],
         examples=["/opt/flip/bin/flip setup"],
     )
@@ -123,7 +125,8 @@ def _install(root: Path, *, force: bool) -> None:
     group = _create_account(root)
     _share_configuration(root / CONFIGURATION, group)
     for path, text in units.items():
-        _write_unit(path, text)
+        _write_file(path, text)
+    _define_firewalld_service(root / FIREWALLD)
     if needs_link:
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(command)
@@ -191,12 +194,16 @@ def _unit(name: str, programs: Path) -> str:
         raise SetupFailed(
             f"{programs} has characters that are special in a unit; install elsewhere."
         )
-    # The distributed units are in a source checkout, or else among the installed data files.
-    checkout = Path(flip.__file__).parent.parent
-    base = checkout if (checkout / "setup.py").exists() else _shared_files()
+    base = _distributed_files()
     text = (base / "etc" / name).read_text(encoding="utf-8").replace(PLACEHOLDER, f"{programs}/")
     text = text.replace(SHARED_PLACEHOLDER, f"{base}/")
     return _stamp(text) + text
+
+
+def _distributed_files() -> Path:
+    """Return the directory with etc/ and docs/: a source checkout, or the installed data files."""
+    checkout = Path(flip.__file__).parent.parent
+    return checkout if (checkout / "setup.py").exists() else _shared_files()
 
 
 def _shared_files() -> Path:
@@ -268,7 +275,18 @@ def _share_configuration(directory: Path, group: int) -> None:
             print(f"Set {path} to root:{ACCOUNT}, mode {mode:04o}.")
 
 
-def _write_unit(path: Path, text: str) -> None:
+def _define_firewalld_service(configuration: Path) -> None:
+    """Give firewalld, if it is installed, a service definition unless it has one.
+
+    firewall-cmd saves an administrator's changes in the same file, so it is never replaced.
+    """
+    definition = configuration / "services/flip.xml"
+    if configuration.is_dir() and not os.path.lexists(definition):
+        distributed = _distributed_files() / "etc/firewalld/flip.xml"
+        _write_file(definition, distributed.read_text(encoding="utf-8"))
+
+
+def _write_file(path: Path, text: str) -> None:
     if path.exists() and path.read_text(encoding="utf-8") == text:
         return
     path.parent.mkdir(parents=True, exist_ok=True)
