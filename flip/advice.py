@@ -3,9 +3,17 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable
+
+from flip.abbreviation import few
 
 # For a peer that responds over UDP. Probes are small, so they also pass an MTU black hole.
 CHECK_TCP = "that firewalls allow TCP to the gossip port, and that large packets pass (path MTU)"
+
+
+def suspect_firewall(ports: Iterable[int]) -> str:
+    """Return the possible cause to name for peers that were never seen."""
+    return f"a firewall may block port {few(sorted(set(ports)), 5)} (UDP and TCP)"
 
 
 def sysctl_name(interface: str, setting: str, *, version: int = 4) -> str:

@@ -25,6 +25,7 @@ from typing import NamedTuple, Protocol
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.advice import suspect_firewall
 from flip.config import Config, ConfigSource
 from flip.log import Logger
 from flip.membership.dissemination import SMALL
@@ -499,6 +500,7 @@ class Detector:
         had_quorum_throughout = (
             self._quorum_tracker.has_quorum and probe.began >= self._quorum_tracker.quorum_since
         )
+        self._log_if_never_seen(probe.target)
         self._quorum_tracker.missed(probe.target, probe.began)
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
@@ -514,6 +516,17 @@ class Detector:
             return
         if self._others_replied(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
+
+    def _log_if_never_seen(self, id: str) -> None:
+        """Log the first failed probe of a peer that was never seen; it may just start later."""
+        if id in self._quorum_tracker.reachable or self._roster[id].record is not None:
+            return
+        log = _log.debug if len(self._roster.others) > SMALL else _log.info
+        log(
+            "this node has never seen {peer}: flip may not run there yet, or {cause}",
+            peer=id,
+            cause=suspect_firewall([self._config.current.servers[id].port]),
+        )
 
     def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:
         """Return whether enough other peers have replied to show that this node's network works."""

@@ -13,11 +13,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from flip.abbreviation import few
+from flip.advice import suspect_firewall
 from flip.alarms import Alarm, AlarmCode, AlarmFields, Severity, with_remedy
 from flip.config.quorum import OPERATOR
 from flip.monitoring.check_status import checks_of, demotion, title
 from flip.monitoring.status_types import (
     DataStatus,
+    MemberStatus,
     NamedCheck,
     NodeStatus,
     TroubleFields,
@@ -239,11 +241,26 @@ def _no_quorum(status: NodeStatus) -> Alarm:
         " required. This node acquires no resources"
     )
     lost = "it is" if len(missing) == 1 else "they are"
+    hint = _never_seen(status, missing)
     remedy = (
-        f"Start flip on {few(missing, NAMED)}, or restore the network. Only if {lost} permanently"
-        f" lost, run 'flip confirm-down {' '.join(missing)}'"
+        f"Start flip on {few(missing, NAMED)}, or restore the network{hint}. Only if {lost}"
+        f" permanently lost, run 'flip confirm-down {' '.join(missing)}'"
     )
     return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)
+
+
+def _never_seen(status: NodeStatus, peers: Sequence[str]) -> str:
+    """Return a further sentence about those of `peers` that were never seen, if there are any."""
+    members = status["members"]
+    unseen = [id for id in peers if members[id]["status"] is None]
+    if not unseen:
+        return ""
+    ports = (_port(members[id]) for id in unseen)
+    return f". This node has never seen {few(unseen, NAMED)}, so {suspect_firewall(ports)}"
+
+
+def _port(member: MemberStatus) -> int:
+    return int(member["address"].rpartition(":")[2])
 
 
 def _data_problems(status: NodeStatus) -> Iterator[Alarm]:
@@ -395,7 +412,7 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     at_risk = status.get("risks", online_count(status) == 1)
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{warning}"
-        remedy = f"Start flip on {few(down, NAMED)}"
+        remedy = f"Start flip on {few(down, NAMED)}{_never_seen(status, down)}"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=remedy)
     elif left and (warning or at_risk):  # a planned stop is a problem only if it leaves a risk
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{warning}"
@@ -411,11 +428,12 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
 def _contact_problems(status: NodeStatus, missing: list[str]) -> Iterator[Alarm]:
     """Yield the problems about peers that are not down, but fail to answer probes or syncs."""
     for id, seconds in unreached(status).items():
-        text = f"{id} has not responded to this node {_since(seconds)}"
+        text = f"{id} has not responded to this node {_since(seconds)}{_never_seen(status, [id])}"
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
     for id, member in status["members"].items():
         if member["sync"]["error"] and id not in missing:
-            text = f"{id}: state sync over TCP failed: {member['sync']['error']}"
+            error = member["sync"]["error"]
+            text = f"{id}: state sync over TCP failed: {error} (port {_port(member)})"
             yield Alarm(AlarmCode.SYNC_FAILED, text, id)
 
 

@@ -160,7 +160,7 @@ class ShowTests(SynchronousTestCase):
         flip["systems"]["ip"] |= {"eligible": False, "standing": "unfit"}
         text = "\n".join(self.shown())
         for words in (
-            "flip: state sync over TCP failed: Connection refused",
+            "flip: state sync over TCP failed: Connection refused (port 2200)",
             "flip: runs a different configuration",
             "flip: not eligible for ip (unhealthy)",
         ):

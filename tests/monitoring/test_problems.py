@@ -14,6 +14,7 @@ from hamcrest import (
     has_entries,
     string_contains_in_order,
 )
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
@@ -55,6 +56,33 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(status["data"]["ip"], has_entries(points=2, unserved=[TWO], twice=[]))
         assert_that(found[1].text, equal_to(f"ip: no reachable node serves {TWO}"))
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
+
+    def test_firewall_is_suspected_only_for_a_peer_that_was_never_seen(self) -> None:
+        world = self.cluster()
+        world["flip"].start()
+        with capturedLogs() as logs:
+            world.run(30)
+        ports = {id: server.port for id, server in world["flip"].node.config.servers.items()}
+        problem = find_problems(ask(world, "flip"))[0]
+        assert_that(problem.code, equal_to("no-quorum"))
+        hint = ("never seen", "firewall", str(ports["flip2"]), "confirm-down")
+        assert_that(problem.cure, string_contains_in_order(*hint))
+        lines = [line for line in map(formatEvent, logs) if "firewall" in line]
+        expected = [string_contains_in_order(id, str(ports[id])) for id in ("flip1", "flip2")]
+        assert_that(sorted(lines), contains_exactly(*expected))
+
+        world["flip1"].start()
+        world.run(30)
+        problem = find_problems(ask(world, "flip"))[0]
+        assert_that(problem.code, equal_to("node-down"))
+        assert_that(problem.cure, string_contains_in_order("flip2", *hint[:3]))
+
+        world["flip2"].start()
+        world.run(10)
+        world["flip1"].kill()
+        world["flip2"].kill()
+        world.run(30)
+        assert_that(find_problems(ask(world, "flip"))[0].cure, is_not(contains_string("firewall")))
 
     def test_revoked_key_replaces_the_advice_to_confirm_peers_down(self) -> None:
         world = self.example_cluster()
