@@ -94,6 +94,13 @@ class ImportTests(ImportCase):
             assert text.index("Unsupported: smtp_alert") < text.index("Differences from")
         assert_that(self.run_line("flip check"), equal_to(0), self.err.getvalue())
 
+    def test_every_host_is_told_to_open_its_port_and_that_of_the_cutover(self):
+        self.convert()
+        self.assertRegex(self.err.getvalue(), "port 2200.*UDP port 2201")
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(self.out.getvalue()), equal_to(0))
+        self.assertRegex(self.err.getvalue(), "port 2200.*UDP port 2201")
+
     def test_other_hosts_get_the_same_files(self):
         self.convert()
         line, files = self.out.getvalue(), self.files()

@@ -89,6 +89,15 @@ class InitTests(CommandCase):
         assert_that(self.files(), equal_to(before))
         assert_that(self.out.getvalue(), empty())
 
+    def test_every_host_is_told_to_open_the_port(self):
+        assert_that(self.init(f"{THREE} --port 2300"), equal_to(0))
+        assert_that(self.err.getvalue(), contains_string("port 2300"))
+        (line,) = self.out.getvalue().splitlines()
+        self.move_to("192.0.2.2")
+        assert_that(self.init(line.removeprefix("flip init ")), equal_to(0))
+        assert_that(self.err.getvalue(), contains_string("port 2300"))
+        assert_that(self.out.getvalue(), empty())
+
     def init_fenced(self, driver):
         self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=driver))
         assert_that(self.init(f"{THREE} --unit a.service --fence watchdog"), equal_to(0))

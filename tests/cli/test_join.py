@@ -102,6 +102,11 @@ class JoinTests(CommandCase):
             assert_that(stat.S_IMODE(self.path.stat().st_mode), equal_to(0o600))
         assert_that(self.out.getvalue(), contains_string(f"twistd -n flip -c {self.path}\n"))
 
+    def test_join_names_the_port_to_open(self) -> None:
+        servers = CONTENT["servers"] | {"web4": {"ip": "192.0.2.4", "port": 2300}}
+        assert_that(self.join(invitation.write(CONTENT | {"servers": servers})), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("port 2300"))
+
     def test_stored_revision_with_an_outdated_key_is_discarded(self) -> None:
         """A node that missed a key rotation could not otherwise reach its peers."""
         state = Path(mkdtemp())  # socket paths are limited in length

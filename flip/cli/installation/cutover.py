@@ -32,9 +32,9 @@ from flip.errors import (
 from flip.plurals import portion
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
-    from flip.config import Config
+    from flip.config import Config, Server
     from flip.cutover.daemons import ManagedDaemon
     from flip.cutover.host import LinuxHost
     from flip.cutover.peers import CutoverPeers
@@ -249,6 +249,11 @@ def _daemons(
     return (other, node) if args.old else (node, other)
 
 
+def default_port(servers: Iterable[Server]) -> int:
+    """Return the UDP port on which the commands meet, unless ``--port`` is given."""
+    return min(_HIGHEST_PORT, max(server.port for server in servers) + 1)
+
+
 def _peers(
     config: Config,
     cluster: Config,
@@ -265,7 +270,7 @@ def _peers(
     """
     from flip.cutover.peers import CutoverPeers, CutoverState
 
-    port = port or min(_HIGHEST_PORT, max(server.port for server in cluster.servers.values()) + 1)
+    port = port or default_port(cluster.servers.values())
     own_address = (config.bind or config.me.ip, port)
     peer_ips = {id: cluster.servers[id].ip for id in scope.hosts if id != config.id}
     return CutoverPeers(CutoverState(config.id, plan, has_vips), own_address, peer_ips, config.keys)

@@ -118,6 +118,7 @@ def run(args: argparse.Namespace) -> int:
         )
         print(line, flush=True)
     if cluster.here:
+        init.print_port_advice(cluster.config, for_cutover=True)
         init.allow_service(cluster.config)
     print(f"\n{init.CUTOVER_ADVICE}", file=sys.stderr)
     return 0

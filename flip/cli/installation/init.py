@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import invitation, private_files
+from flip.cli.installation import invitation, open_port, private_files
 from flip.cli.installation.keygen import new_key
 from flip.config import Config, paths
 from flip.config.identity import UnidentifiedHost, identify, is_local
@@ -142,9 +142,20 @@ def run(args: argparse.Namespace) -> int:
     if others and args.invitation is None:
         print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
+    print_port_advice(config, for_cutover=is_imported)
     allow_service(config)  # last, so that the invitation is printed even if this fails
     print(f"\n{CUTOVER_ADVICE if is_imported else start_advice(file)}", file=sys.stderr)
     return 0
+
+
+def print_port_advice(config: Config, *, for_cutover: bool) -> None:
+    """Print how to open the node's port, and optionally that of ``flip cutover``."""
+    from flip.cli.installation.cutover import default_port
+
+    peer_ips = [server.ip for id, server in config.servers.items() if id != config.id]
+    cutover_port = default_port(config.servers.values()) if for_cutover else None
+    if advice := open_port.advice(config.me.ip, config.me.port, peer_ips, cutover_port):
+        print(f"\n{advice}", file=sys.stderr)
 
 
 def _has_script_users(config: Config) -> bool:

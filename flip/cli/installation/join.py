@@ -12,7 +12,7 @@ from typing import Any
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import invitation, private_files
+from flip.cli.installation import invitation, open_port, private_files
 from flip.cli.installation.init import start_advice
 from flip.config import paths
 from flip.config.loading import load
@@ -76,8 +76,19 @@ def run(args: argparse.Namespace) -> int:
         )
         return FAILED
     _set_aside_stale_state(path, settings)
-    print(f"{path} configures this host as node {settings['id']}. {start_advice(path)}")
+    print(f"{path} configures this host as node {settings['id']}.")
+    _print_port_advice(settings)
+    print(f"\n{start_advice(path)}")
     return 0
+
+
+def _print_port_advice(settings: dict[str, Any]) -> None:
+    """Print how to open the port that the invitation gives this node."""
+    peers = dict(settings.get("servers", {}))
+    own = peers.pop(settings["id"], None)
+    if own is not None and peers:
+        peer_ips = [server["ip"] for server in peers.values()]
+        print(f"\n{open_port.advice(own['ip'], own['port'], peer_ips)}")
 
 
 def _set_aside_stale_state(path: Path, settings: dict[str, Any]) -> None:
