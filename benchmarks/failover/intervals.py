@@ -21,12 +21,14 @@ from benchmarks.failover.flip_program import BASELINE, ROOT
 from benchmarks.failover.grid import Grid, Results
 from benchmarks.failover.lab import MEGABYTE
 from benchmarks.failover.measures import Outcome
+from benchmarks.failover.prober import PERIOD
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import Trial
 from tests.network.namespaces import unavailable
 
 TIMERS = {"": "defaults", "-fast": "100/200 ms", "-fastest": "20/40 ms"}
+FINE_PERIOD = 0.001  # seconds between probes at 20/40 ms, where 5 ms are a tenth of the outage
 IDLE_RUNS = 5  # trials per cell that measure the idle cost, and watch for late moves
 ATTEMPTS = 3  # per trial, because one that the host disturbs is discarded
 
@@ -48,6 +50,11 @@ class Scenario(NamedTuple):
         vips = f"{self.vips:,} VIP{'s' * (self.vips > 1)}"
         return f"{self.fault}, {vips}, {TIMERS[self.timers]}{', half a CPU' * self.half_cpu}"
 
+    @property
+    def period(self) -> float:
+        """The seconds between the client's probes."""
+        return FINE_PERIOD if self.timers == "-fastest" else PERIOD
+
     def trials(self, program: str, crashes: int) -> list[Trial]:
         """Return a program's trials; a handover varies less than a crash, and needs fewer."""
         runs = crashes if self.fault == "crash" else max(1, crashes // 3)
@@ -59,11 +66,35 @@ class Scenario(NamedTuple):
                 run,
                 one_owner=True,
                 half_cpu=self.half_cpu,
-                # With default timers, a cluster needs the idle time to settle after its start.
-                brief=bool(self.timers) and (self.vips > 1 or run > IDLE_RUNS),
+                brief=self._is_brief(run),
+                period=self.period,
             )
             for run in range(1, runs + 1)
         ]
+
+    def _is_brief(self, run: int) -> bool:
+        if not self.timers:
+            return False  # the cluster needs the idle time to settle after its start
+        return self.vips > 1 or run > IDLE_RUNS or self.period != PERIOD
+
+
+# The highest accepted ratio of flip's median outage to keepalived's.
+TARGETS = {
+    Scenario("crash", ""): 0.8,
+    Scenario("crash", "-fast"): 0.8,
+    Scenario("crash", "-fastest"): 0.85,
+    Scenario("crash", "-fast", 1000): 0.8,
+}
+
+
+def idle_trials(program: str, timers: str, crashes: int) -> list[Trial]:
+    """Return the trials that measure a program's idle cost.
+
+    They all have the usual probe period, because the probes share CPUs and caches with the daemons.
+    Where the crashes have that period too, these are the first of them.
+    """
+    runs = range(1, min(crashes, IDLE_RUNS) + 1)
+    return [Trial(program + timers, "crash", 1, run, one_owner=True) for run in runs]
 
 
 def scenarios(*, handovers: bool) -> list[Scenario]:
@@ -95,13 +126,29 @@ def row(title: str, cells: list[str], values: list[float]) -> None:
     print("|", " | ".join([title, *cells, *ratios]), "|")
 
 
-def report(names: Sequence[str], found: dict[Scenario, list[list[Outcome]]]) -> None:
-    """Print the medians as a Markdown table, with the worst gap in parentheses."""
+def verdict(scenario: Scenario, flip: Sequence[Outcome], keepalived: Sequence[Outcome]) -> str:
+    """Return a line that compares the ratio of the median outages with the scenario's target."""
+    flip_gap = median(outcome.gap.median for outcome in flip)
+    keepalived_gap = median(outcome.gap.median for outcome in keepalived)
+    ratio = round(flip_gap / keepalived_gap, 3)
+    target = TARGETS[scenario]
+    result = "met" if ratio <= target else "MISSED"
+    return f"{scenario.title}: {ratio:.3f} of keepalived's outage, target {target:.2f}: {result}"
+
+
+def report(
+    names: Sequence[str],
+    found: dict[Scenario, list[list[Outcome]]],
+    idle: dict[str, list[list[Outcome]]],
+) -> None:
+    """Print the medians as a Markdown table, with the worst gap in parentheses, and the verdicts.
+
+    :param found: by scenario, the outcomes of each program in `names`.
+    :param idle: the same for the idle cost, by timers.
+    """
 
     def cost(title: str, timers: str, unit: str, value: Callable[[Outcome], float]) -> None:
-        medians = [
-            median(map(value, runs[:IDLE_RUNS])) for runs in found[Scenario("crash", timers)]
-        ]
+        medians = [median(map(value, runs)) for runs in idle[timers]]
         row(title, [unit.format(one) for one in medians], medians)
 
     print("| |", " | ".join([*names, *(f"flip / {name}" for name in names[1:])]), "|")
@@ -117,6 +164,9 @@ def report(names: Sequence[str], found: dict[Scenario, list[list[Outcome]]]) -> 
         runs = [one for programs in found.values() for one in programs[at]]
         overlaps = sum(one.two.worst > 0 for one in runs)
         print(f"{name}: two owners in {overlaps} of {len(runs)} trials")
+    for scenario in TARGETS:
+        flip, keepalived, *_ = found[scenario]
+        print(verdict(scenario, flip, keepalived))
 
 
 def main() -> int:
@@ -136,10 +186,12 @@ def main() -> int:
         scenario: [scenario.trials(name, args.runs) for name in names]
         for scenario in scenarios(handovers=args.handovers)
     }
+    idle = {timers: [idle_trials(name, timers, args.runs) for name in names] for timers in TIMERS}
     compileall.compile_dir(ROOT / "flip", quiet=1)
     results = Results(args.results)
-    everything = [trial for cell in wanted.values() for runs in cell for trial in runs]
-    everything.sort(key=lambda trial: trial.run)
+    rows = [*wanted.values(), *idle.values()]
+    distinct = dict.fromkeys(trial for cells in rows for runs in cells for trial in runs)
+    everything = sorted(distinct, key=lambda trial: trial.run)
     with tempfile.TemporaryDirectory(prefix="flip-baseline-") as directory:
         if args.baseline:
             export(args.baseline, directory)
@@ -152,10 +204,12 @@ def main() -> int:
     if lacking_trials := results.missing(everything):
         print(f"{len(lacking_trials)} trials failed; run the same command again to repeat them")
         return 1
-    report(names, {
-        key: [[outcome for _, outcome in results.of(runs)] for runs in cell]
-        for key, cell in wanted.items()
-    })  # fmt: skip
+
+    def outcomes(cells: list[list[Trial]]) -> list[list[Outcome]]:
+        return [[outcome for _, outcome in results.of(runs)] for runs in cells]
+
+    found = {scenario: outcomes(cells) for scenario, cells in wanted.items()}
+    report(names, found, {timers: outcomes(cells) for timers, cells in idle.items()})
     return 0
 
 

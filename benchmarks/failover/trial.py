@@ -25,6 +25,7 @@ from benchmarks.failover.cpu_limit import half_a_cpu
 from benchmarks.failover.faults import FAULTS, Fault
 from benchmarks.failover.lab import MEGABYTE, Lab, rates
 from benchmarks.failover.measures import Costs, Outcome, Spread, Window, gap, measure, within
+from benchmarks.failover.prober import PERIOD
 from benchmarks.failover.signals import install_signal_handlers
 
 READY = "ready"
@@ -45,6 +46,7 @@ class Trial:
     :ivar one_owner: whether one server owns all addresses, so that all of them move.
     :ivar half_cpu: whether the program is limited to half a CPU per node, once it has started.
     :ivar brief: whether to omit the idle cost, and to end soon after all addresses answer again.
+    :ivar period: the seconds between the client's probes.
     """
 
     program: str
@@ -54,6 +56,7 @@ class Trial:
     one_owner: bool = False
     half_cpu: bool = False
     brief: bool = False
+    period: float = PERIOD
 
 
 def perform(trial: Trial, directory: Path) -> Outcome:
@@ -65,7 +68,7 @@ def perform(trial: Trial, directory: Path) -> Outcome:
     fault = FAULTS[trial.fault]
     make = (PROGRAMS | BASELINES)[trial.program].make
     sample, slower = probing(trial)
-    lab = Lab(make, directory, trial.addresses, sample=sample, slower=slower)
+    lab = Lab(make, directory, trial.addresses, sample=sample, slower=slower, period=trial.period)
     lab.program.one_owner = trial.one_owner
     with ExitStack() as limits, lab:
         lab.start()

@@ -18,6 +18,7 @@ from benchmarks.failover.faults import FAULTS
 from benchmarks.failover.flip_program import Flip
 from benchmarks.failover.goals import verdicts
 from benchmarks.failover.grid import Results, backlog_advice, dropped_frames, trials
+from benchmarks.failover.intervals import TARGETS, Scenario, idle_trials, verdict
 from benchmarks.failover.leak import steady
 from benchmarks.failover.measures import (
     Costs,
@@ -416,6 +417,31 @@ class ReportTests(SynchronousTestCase):
         assert_that(steady([(500, [(30.0, 10)]), warm, (9000, [(54.0, 20)])]), equal_to(True))
         assert_that(steady([warm, (9000, [(56.0, 20)])]), equal_to(False))
         assert_that(steady([warm, (9000, [(50.0, 21)])]), equal_to(False))
+
+
+class IntervalTests(SynchronousTestCase):
+    """The comparison with keepalived at three intervals."""
+
+    def test_both_programs_are_probed_every_millisecond_only_at_the_shortest_timers(self) -> None:
+        for program in ("flip", "keepalived"):
+            periods = [{trial.period for trial in row.trials(program, 15)} for row in TARGETS]
+            assert_that(periods, equal_to([{0.005}, {0.005}, {0.001}, {0.005}]))
+
+    def test_idle_cost_is_measured_at_the_usual_probe_period(self) -> None:
+        kinds = {(trial.period, trial.brief) for trial in idle_trials("flip", "-fastest", 15)}
+        assert_that(kinds, equal_to({(PERIOD, False)}))
+
+    def test_idle_cost_needs_no_further_trials_at_the_other_timers(self) -> None:
+        for timers in ("", "-fast"):
+            crashes = Scenario("crash", timers).trials("flip", 15)
+            assert_that(idle_trials("flip", timers, 15), equal_to(crashes[:5]))
+
+    def test_target_is_met_up_to_its_ratio(self) -> None:
+        keepalived = [outcome(gap=Spread(0.060, 0.060))]
+        for seconds_lost, expected in ((0.051, "target 0.85: met"), (0.052, "target 0.85: MISSED")):
+            flip = [outcome(gap=Spread(seconds_lost, seconds_lost))]
+            line = verdict(Scenario("crash", "-fastest"), flip, keepalived)
+            assert_that(line, contains_string(expected))
 
 
 class ProbingTests(SynchronousTestCase):
