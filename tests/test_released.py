@@ -1,4 +1,4 @@
-"""Every module, name and parameter of every release can still be used."""
+"""Every module, name and parameter of the releases up to 7c2254b can still be used."""
 
 import importlib
 import inspect

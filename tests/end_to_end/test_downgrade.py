@@ -66,7 +66,7 @@ class SecondReleaseTests(Downgrade, DowngradeCase):
     release = "8b399aa"
 
 
-class LastReleaseTests(Downgrade, DowngradeCase):
+class ThirdReleaseTests(Downgrade, DowngradeCase):
     release = "7c2254b"
 
     def test_older_node_votes_for_the_first_revision(self):
@@ -79,3 +79,7 @@ class LastReleaseTests(Downgrade, DowngradeCase):
         assert_that(output, contains_string("Committed revision 2"))
         self.start("flip2", old=True)
         self.await_agreement(*DATA, ADDED)
+
+
+class FourthReleaseTests(Downgrade, DowngradeCase):
+    release = "f0a11edb"

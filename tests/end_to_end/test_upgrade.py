@@ -91,6 +91,39 @@ class HandoverTests(ReleaseTestCase):
         self.assert_mixed()
 
 
+class RollingUpgradeTests(ReleaseTestCase):
+    """Each node of a release is stopped, and starts as this version with the state that it left.
+
+    `UpgradeTests` upgrades from 8b399aa, and `RestartTests` from 7c2254b.
+    """
+
+    def upgrade_from(self, release):
+        self.release = release
+        cluster = self.cluster(ping_timeout=1500)  # no false failover on a busy host
+        self.prepare(cluster)
+        for id in IDS:
+            self.start(id, old=True)
+        cluster.await_row(ALL_ACTIVE)
+        for id in IDS:
+            assert_that(cluster.status(id).get("version"), not_(equal_to(flip.__version__)))
+            cluster.nodes[id].send(SIGTERM)
+            cluster.nodes[id].wait(10)
+            self.start(id, old=False)
+            cluster.await_row(ALL_ACTIVE)
+            assert_that(cluster.status(id), has_entries(version=flip.__version__))
+        cluster.kill("flip")
+        cluster.wait(lambda: cluster.workspace.files("flip1") == {*DATA}, 10, "flip1 takes over")
+        assert_that(records.overlaps(cluster.runs(), cluster.deaths), empty())
+        for id in IDS:
+            assert_that(cluster.logged(id), not_(contains_string(TRACEBACK)))
+
+    def test_cluster_of_d5be8e7_is_upgraded_and_fails_over(self):
+        self.upgrade_from("d5be8e7")
+
+    def test_cluster_of_f0a11edb_is_upgraded_and_fails_over(self):
+        self.upgrade_from("f0a11edb")
+
+
 class UpgradeTests(ReleaseTestCase):
     def setUp(self):
         self.prepare(self.cluster())
@@ -170,7 +203,7 @@ class UpgradeTests(ReleaseTestCase):
 
 
 class PreviousReleaseTests(ReleaseTestCase):
-    """Two new nodes beside flip1, which runs the last release."""
+    """Two new nodes beside flip1, which runs a release without `verify`."""
 
     release = "7c2254b"
 
@@ -193,14 +226,12 @@ class PreviousReleaseTests(ReleaseTestCase):
         self.flip("flip1", "status", old=True)
 
 
-class RestartTests(ReleaseTestCase):
+class RestartCase(ReleaseTestCase):
     """``flip restart`` replaces each process with a different release, and nothing moves.
 
     All three nodes have the system, and flip2 is drained, so that a lost drain would move a data
     point.
     """
-
-    release = "7c2254b"
 
     def setUp(self):
         cluster = self.cluster(gossip_interval=300, ping_timeout=3000)  # no false failover
@@ -278,6 +309,10 @@ class RestartTests(ReleaseTestCase):
         self.nodes.wait(lambda: self.placement()["flip2"], 10, "flip2 serves again")
         self.await_agreement(*self.data)
 
+
+class RestartTests(RestartCase):
+    release = "7c2254b"
+
     def test_upgrade_without_revisions_moves_nothing(self):
         self.begin(old=True)
         self.drain(old=True)
@@ -308,4 +343,17 @@ class RestartTests(ReleaseTestCase):
         self.change(old=False)
         self.restart_all(old=True)
         self.change(old=True)
+        self.undrain(old=True)
+
+
+class LastReleaseRestartTests(RestartCase):
+    release = "f0a11edb"
+
+    def test_upgrade_and_rollback_with_revisions_move_nothing(self):
+        self.begin(old=True)
+        self.drain(old=True)
+        self.change(old=True)
+        self.restart_all(old=False)
+        self.change(old=False)
+        self.restart_all(old=True)
         self.undrain(old=True)
