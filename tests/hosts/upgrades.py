@@ -122,7 +122,7 @@ class DebianReleaseTests(PackageCase):
 
 
 class EarlierPackageTests(PackageCase):
-    """Upgrades from the packages that were a virtual environment."""
+    """Upgrades from earlier packages. Those up to d1187353 were a virtual environment."""
 
     def serve_with(self, commit):
         self.boot(3)
@@ -154,6 +154,9 @@ class EarlierPackageTests(PackageCase):
 
     def test_clients_do_not_notice_an_upgrade_from_the_last_virtual_environment(self):
         self.assert_upgrade_and_downgrade_go_unnoticed("d1187353")
+
+    def test_clients_do_not_notice_an_upgrade_from_the_last_release(self):
+        self.assert_upgrade_and_downgrade_go_unnoticed("f0a11edb")
 
     def test_old_version_starts_after_a_power_loss_until_an_upgrade_has_succeeded(self):
         self.serve_with("7c2254b")
