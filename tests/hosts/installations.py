@@ -1,0 +1,63 @@
+"""Each way to install flip gives hosts that need no checkout, and that fail a VIP over."""
+
+import shutil
+
+from hamcrest import assert_that, contains_string, equal_to
+
+from tests.hosts import pip_install
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
+from tests.hosts.machines import ROOT, output
+from tests.hosts.traffic import Pings
+
+PIP_PACKAGES = ("git", "python3-venv")
+# Debian 12's pip rejects a requirement whose URL has no host.
+FROM_GIT = "/opt/flip/bin/pip install 'flip[https] @ git+file://localhost/mnt/flip.git'"
+
+
+class InstallationTests(ClusterCase):
+    """A pair of hosts, with the gateway as witness."""
+
+    def assert_failover(self):
+        """Create the cluster, and cut the power of the first VIP's owner."""
+        version = self.hosts[0].run("flip version")
+        assert_that(version, contains_string("+g"), "the version names a commit")
+        self.initialize()
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+        (owner,) = self.holders(VIPS[0])
+        pings = Pings(self.network, VIPS)
+        owner.cut_power()
+        self.wait_for_failover(owner)
+        pings.stop()
+        report(f"{version}; power lost: {pings}")
+        assert_that([self.network.reaches(vip) for vip in VIPS], equal_to([True] * len(VIPS)))
+
+    def test_wheel(self):
+        self.boot(2, PIP_PACKAGES)
+        pip_install.install(self.hosts)
+        shutil.rmtree(self.network.shared / "checkout")
+        self.assert_failover()
+
+    def test_git_url(self):
+        """pip installs the last commit, without uncommitted changes."""
+        self.boot(2, PIP_PACKAGES)
+        shared = self.network.shared
+        for host in self.hosts:
+            host.environment.update(
+                PATH=pip_install.PATH, PIP_NO_INDEX="1", PIP_FIND_LINKS="/mnt/index"
+            )
+        # With the whole history, because pip's partial clone of a shallow repository never ends.
+        output("git", "clone", "--quiet", "--bare", ROOT, shared / "flip.git")
+        pip_install.copy_checkout(shared / "checkout")  # names the libraries to download
+        platform = self.hosts[0].run(f"python3 -c '{pip_install.DESCRIBE}'").split()
+        pip_install.download_libraries(shared, *platform)
+        shutil.rmtree(shared / "checkout")
+        for command in (pip_install.CREATE.format(python="python3"), FROM_GIT, pip_install.SETUP):
+            self.everywhere(command)
+        shutil.rmtree(shared / "flip.git")
+        self.assert_failover()
+
+    def test_debian_package(self):
+        self.boot(2)
+        self.everywhere(INSTALL)
+        self.assert_failover()
