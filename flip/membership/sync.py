@@ -327,7 +327,7 @@ class Sync(Factory):
         if not self._reachable(peer):
             # A member that is also unreachable over UDP is reported by the failure detector.
             return
-        reason = error.details if isinstance(error, SyncFailed) else failure.getErrorMessage()
+        reason = _describe(failure)
         if self.errors.get(peer) != reason:
             _log.warn(
                 "cannot exchange state with {peer} over TCP: {reason}{hint}",
@@ -336,6 +336,17 @@ class Sync(Factory):
                 hint=hint,
             )
         self.errors[peer] = reason
+
+
+def _describe(failure: Failure) -> str:
+    """Return why an exchange failed."""
+    error = failure.value
+    if isinstance(error, SyncFailed):
+        return error.details
+    if isinstance(error, ConnectError) and any(isinstance(part, Failure) for part in error.args):
+        # After a firewall's ICMP error, Twisted can report that the connection "closed cleanly".
+        return "The connection attempt was rejected"
+    return failure.getErrorMessage()
 
 
 class SyncProtocol(Int32StringReceiver):

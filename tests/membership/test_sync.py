@@ -17,7 +17,7 @@ from hamcrest import (
     less_than_or_equal_to,
 )
 from twisted.internet.address import IPv4Address
-from twisted.internet.error import ConnectionRefusedError
+from twisted.internet.error import ConnectError, ConnectionDone, ConnectionRefusedError
 from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import LogLevel, capturedLogs
 from twisted.python.failure import Failure
@@ -103,11 +103,11 @@ class Peer:
         self.reactor.advance(0)
         return protocol, wire
 
-    def refused(self) -> None:
+    def refused(self, error: Exception | None = None) -> None:
         """Refuse this node's latest connection attempt."""
         factory = self.reactor.tcpClients[-1][2]
         connector = self.reactor.connectors[-1]
-        factory.clientConnectionFailed(connector, Failure(ConnectionRefusedError()))
+        factory.clientConnectionFailed(connector, Failure(error or ConnectionRefusedError()))
         self.reactor.advance(0)
 
 
@@ -244,6 +244,11 @@ class FailureTests(SyncTestCase):
         self.a.sync.begin("b")
         exchange(self.a, self.b)
         assert_that(self.a.sync.errors, equal_to({}))
+
+    def test_connection_that_firewalld_rejects_is_described_plainly(self) -> None:
+        self.a.sync.begin("b")
+        self.a.refused(ConnectError(string=Failure(ConnectionDone())))
+        assert_that(self.a.sync.errors["b"], equal_to("The connection attempt was rejected"))
 
     def test_request_to_an_unknown_node_fails(self) -> None:
         """A node that has just joined may contact this one before this one knows its address."""
