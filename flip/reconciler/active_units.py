@@ -2,12 +2,13 @@
 
 The hook that checks the units of a data point costs an interpreter and a `systemctl`. A periodic
 verification skips it if the query has found those units active. The query never causes a repair:
-the hook decides about every unit that is inactive, unreadable or not answered for.
+the hook decides about every unit that is inactive or unreadable, and about all if the query fails.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Sequence
+from dataclasses import replace
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.python.failure import Failure
@@ -44,17 +45,21 @@ class ActiveUnits:
     async def refresh(self, excepted: Container[str]) -> None:
         """Query systemd, if this node watches any units of the system.
 
-        If the previous query is still unanswered, this only forgets the answer before it. A silent
-        systemd therefore delays no caller but the first.
+        While a query is unanswered, this returns at once, and the answer before it stays. Hooks
+        would wait for the same systemd, and only add to its load.
 
         :param excepted: the data points for which the answer must not count.
         """
+        if self._surveyor is None or self._is_waiting:
+            return
         last_hooks = self._idle_points(excepted)
-        if self._surveyor is None or self._is_waiting or not last_hooks:
+        if not last_hooks:
             self._last_hooks = {}
             return
         self._is_waiting = True
-        systems = [self._resource_table.system]
+        system = self._resource_table.system
+        names = tuple(instance(unit, datum) for datum in last_hooks for unit in system.units)
+        systems = [replace(system, units=names)]  # a template would cover other instances too
         with_permissions = False
         query = maybeDeferred(self._surveyor, systems, with_permissions)
         survey = await query.addErrback(_survey_failed)

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from hamcrest import assert_that, empty, equal_to, has_key, has_length, is_not
+from hamcrest import assert_that, empty, equal_to, has_key, is_not
 from twisted.internet.defer import Deferred
 
 from flip.reconciler.active_units import ActiveUnits
@@ -13,14 +13,15 @@ from tests.cluster.service_case import ServiceCase, Steps, described
 
 INTERVAL = 2
 JOBS = {"data": ["a", "b", "c"], "units": ["job@.service"]}
-ALL_ACTIVE = Survey(active=frozenset(f"job@{datum}.service" for datum in JOBS["data"]))
+UNITS = ("job@a.service", "job@b.service", "job@c.service")
+ALL_ACTIVE = Survey(active=frozenset(UNITS))
 
 
 class ActiveUnitsTests(ServiceCase):
     def setUp(self):
         super().setUp()
         self.checks = Counter()  # the runs of the units hook for the event "check", by data point
-        self.queries = []  # the system of each
+        self.queries = []  # the units of each
         self.pending = []  # the queries that the test has to answer
         self.answer = "true"  # or "silent", "error", or a `Survey`
         run_units = hooks.run_units
@@ -38,7 +39,7 @@ class ActiveUnitsTests(ServiceCase):
         self.patch(ActiveUnits, "__init__", intercept)
 
     def query(self, surveyor, systems, permissions):
-        self.queries += [system.name for system in systems]
+        self.queries += [system.units for system in systems]
         if self.answer == "true":
             return surveyor(systems, permissions)
         if self.answer == "error":
@@ -61,7 +62,7 @@ class ActiveUnitsTests(ServiceCase):
     def test_owner_makes_one_query_per_round_and_runs_no_hook(self):
         self.settled()
         self.world.run(10 * INTERVAL)
-        assert_that((self.queries, self.checks), equal_to((["ip"] * 10, {})))
+        assert_that((self.queries, self.checks), equal_to(([UNITS] * 10, {})))
 
     def test_hook_runs_only_for_the_data_point_that_has_failed(self):
         self.settled()
@@ -100,19 +101,39 @@ class ActiveUnitsTests(ServiceCase):
         self.world.run(INTERVAL)
         assert_that(self.checks, empty())
 
-    def test_silence_restarts_nothing_hides_no_crash_and_is_not_asked_again(self):
+    def test_silence_restarts_nothing_starts_no_hook_and_is_not_asked_again(self):
         self.settled()
         self.answer = "silent"
-        self.expect_steps(5 * INTERVAL)
-        self.expect_repair_of_only("a")
-        assert_that(self.pending, has_length(1))
+        self.expect_steps(10 * INTERVAL)
+        assert_that((len(self.pending), self.checks), equal_to((1, {})))
+
+    def test_crash_during_silence_is_repaired_when_the_query_times_out(self):
+        self.settled()
+        self.answer = "silent"
+        self.world.run(2 * INTERVAL)
+        self.fault("crash-unit n0/job@a.service")
+        self.pending[0].callback(Survey(running=None))
+        self.expect_steps(0.5, "n0 +job@a.service")
+
+    def test_verify_goes_on_during_silence(self):
+        self.settled(verify="verify")
+        self.answer = "silent"
+        self.world.run(INTERVAL)
+        self.fault("hang-unit n0/job@a.service")
+        self.expect_steps(3 * INTERVAL, "n0 -job@a.service", "n0 +job@a.service")
+
+    def test_query_names_the_instances_that_this_node_holds(self):
+        """For a template, a survey would make systemd load, and warn about, a further instance."""
+        self.settled(type="shard")
+        self.world.run(INTERVAL)
+        assert_that(sorted(self.queries), equal_to([(name,) for name in UNITS]))
 
     def test_answer_does_not_count_for_a_data_point_whose_hook_has_run_since(self):
         self.settled()
         self.answer = "silent"
         self.world.run(2 * INTERVAL)
-        self.expect_repair_of_only("a")
-        self.world.run(2.5 * INTERVAL)
+        self.world["n0"].running_node.parts.reconciler.systems["ip"].crashed("a", "it has failed")
+        self.world.run(2.25 * INTERVAL)
         self.checks.clear()
         self.pending[0].callback(ALL_ACTIVE)
         self.world.run(0.1)
