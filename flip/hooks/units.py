@@ -56,6 +56,7 @@ class Unit:
 
     def __init__(self, name: str, shown: str) -> None:
         self.name = name
+        self._shown = shown
         self.properties: dict[str, str] = {}
         for line in shown.splitlines():
             key, _, value = line.partition("=")
@@ -77,6 +78,10 @@ class Unit:
     def names(self, key: str) -> list[str]:
         """Return the units that a property lists; systemctl quotes names with a backslash."""
         return self[key].replace('"', "").replace("\\\\", "\\").split()
+
+    def count_commands(self, key: str) -> int:
+        """Return the number of commands in a property such as ExecStop, one on each line."""
+        return sum(line.startswith(f"{key}={{") for line in self._shown.splitlines())
 
     @property
     def parts(self) -> list[str]:

@@ -15,12 +15,13 @@ from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
 from flip.unit_names import instance
+from flip.units.dependencies import BOOT as BOOT
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
 from flip.units.mounts import unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
 LONGEST_ADVISED_STOP = 3600  # seconds; a lease that waits for a longer one is of no use
-STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec"
+STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec,ExecStop,ExecStopPost"
 # `STARTS` name the units that a unit starts, and `STARTERS` those that start it.
 PROPERTIES = ",".join(
     (
@@ -178,21 +179,26 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
 
 
 def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
-    """Yield one warning for all units that may take longer to stop than `hook_timeout`."""
-    spans = {
-        _as_configured(unit.name): unit["TimeoutStopUSec"] or unit["TimeoutUSec"] for unit in units
-    }
-    slow = [
-        f"{name} ({span})" for name, span in spans.items() if seconds(span) > system.hook_timeout
-    ]
-    if not slow:
+    """Yield a warning if stopping the units one after another may outlast `hook_timeout`."""
+    by_name = {_as_configured(unit.name): unit for unit in units}
+    longest = 0.0
+    slow = []
+    for name, unit in by_name.items():
+        span = unit["TimeoutStopUSec"] or unit["TimeoutUSec"]
+        # systemd applies the timeout to each command, and again to the wait after SIGTERM.
+        steps = unit.count_commands("ExecStop") + 1 + unit.count_commands("ExecStopPost")
+        if seconds(span):
+            longest += steps * seconds(span)
+            slow.append(
+                f"{name} ({span} for each of {steps} steps)" if steps > 1 else f"{name} ({span})"
+            )
+    if longest <= system.hook_timeout:
         return
     advice = 'set "fence": "watchdog", or lower TimeoutStopSec (TimeoutSec for a mount)'
-    longest = max(map(seconds, spans.values()))
     if longest <= LONGEST_ADVISED_STOP:
         advice += f", or {hook_timeout_advice(system, longest)}, which slows every failover"
     yield (
-        f"the stop timeout of {', '.join(slow)} is longer than hook_timeout"
+        f"the stop timeout of {' plus '.join(slow)} is longer than hook_timeout"
         f" ({system.hook_timeout:g} s), so a different host may start before this one has"
         f" stopped; {advice}"
     )

@@ -133,6 +133,21 @@ class HazardTests(UnitsCase):
             raised = settings | {"hook_timeout": 90_000, "lease": lease}
             self.expect("a.service", exclusive=True, **raised)
 
+    def test_stop_timeout_counts_for_each_command_and_for_the_signal(self):
+        self.systemd.install("a.service", TimeoutStopUSec="4s", ExecStop=TRUE)
+        self.expect("a.service", exclusive=True)
+        for command in ("ExecStop", "ExecStopPost"):
+            self.systemd.install("a.service", TimeoutStopUSec="4s", ExecStop=TRUE)
+            self.systemd.set("a.service", **{command: TRUE})
+            self.expect("a.service", "(4s for each of 3 steps) is longer", exclusive=True)
+            self.expect("a.service", "raise hook_timeout to 12000", exclusive=True)
+
+    def test_stop_timeouts_of_several_units_add_up(self):
+        self.systemd.install("a.service", "b.service", TimeoutStopUSec="6s")
+        systems = self.configure("a.service", "b.service", exclusive=True)
+        ((_, text),) = hazards(Systemd(), systems)
+        assert_that(text, contains_string("a.service (6s) plus b.service (6s) is longer"))
+
     def test_unlimited_stop_gets_no_advice_to_raise_hook_timeout(self):
         self.systemd.install("a.service", TimeoutStopUSec="infinity")
         ((_, text),) = hazards(Systemd(), self.configure("a.service", exclusive=True))
