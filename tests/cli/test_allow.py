@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 from pathlib import Path
+from textwrap import indent
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_key, is_not
 
@@ -13,6 +14,7 @@ from flip.cli.installation import allow, init, private_files
 from flip.config import load, paths
 from flip.hooks import units
 from flip.units import permissions
+from tests import manual
 from tests.required import require
 from tests.units.case import UnitsCase
 
@@ -43,6 +45,11 @@ class AllowTests(UnitsCase):
         result = self.flip("allow", "-c", str(self.path), *words)
         assert_that(result, equal_to(status), self.err.getvalue())
         return self.out.getvalue().splitlines()
+
+    def install_polkit(self, version):
+        program = self.systemd.directory / "pkaction"
+        program.write_text(f"#!/bin/sh\necho pkaction version {version}\n")
+        program.chmod(0o755)
 
     def allowed(self):
         return sorted(permissions.read(self.root).units)
@@ -102,11 +109,28 @@ class AllowTests(UnitsCase):
 
     def test_rule_that_polkit_does_not_apply_is_a_failure_except_for_a_root_daemon(self):
         self.patch(allow, "PATIENCE", 0.0)
+        self.install_polkit("122")
         self.systemd.deny("a.service")
         self.allow("a.service", status=1)
         assert_that(self.err.getvalue(), contains_string("apt install polkitd"))
         self.systemd.install("flip.service")
         self.allow("a.service")
+
+    def test_polkit_without_rules_gets_the_manuals_commands_for_a_root_daemon(self):
+        self.install_polkit("0.105")
+        self.systemd.deny("a.service")
+        self.allow("a.service", status=1)
+        (commands,) = manual.blocks("start/install.md", "Units on Ubuntu 22.04")
+        assert_that(self.err.getvalue(), contains_string(indent(commands, "  ")))
+        assert_that(self.err.getvalue(), is_not(contains_string("apt install")))
+
+    def test_newer_polkit_that_refuses_is_no_reason_for_a_root_daemon(self):
+        self.patch(allow, "PATIENCE", 0.0)
+        self.systemd.deny("a.service")
+        for version in ("0.106", "0.117", "122"):
+            self.install_polkit(version)
+            self.allow("a.service", status=1)
+        assert_that(self.err.getvalue(), is_not(contains_string("User=root")))
 
     def test_rule_allows_exactly_what_the_hook_needs(self):
         require("node")

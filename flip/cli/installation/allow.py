@@ -22,7 +22,8 @@ from flip.cli.installation.private_files import ACCOUNT
 from flip.config import Config
 from flip.config.locations import shown
 from flip.config.sections.units import NAME
-from flip.errors import NotAllowed
+from flip.errors import NoExitStatus, NotAllowed
+from flip.subprocesses import run_command
 from flip.unit_names import LONGEST_NAME, ORDERING_TARGET
 
 if TYPE_CHECKING:
@@ -39,6 +40,14 @@ SCRIPT_USERS = (
     " commands as root on this host"
 )
 PATIENCE = 10.0  # seconds for polkit to notice the new rule
+POLKIT_WITH_RULES = (0, 106)  # the first version that reads rules.d
+ROOT_DAEMON = r"""To use units on this host, run the daemon as root. Anyone who has the cluster key
+can then run commands as root here. These commands do that, and restart a running node:
+  mkdir -p /etc/systemd/system/flip.service.d
+  printf '[Service]\nUser=root\n' > /etc/systemd/system/flip.service.d/root.conf
+  systemctl daemon-reload
+  systemctl try-restart flip
+Then repeat this command"""
 
 
 def add(subparsers: Any) -> None:
@@ -304,6 +313,11 @@ def _ineffective(systemd: Systemd, granted: Permissions) -> Collection[str]:
     startable = (name for name, verbs in granted.units.items() if "start" in verbs)
     for name in resolution.loaded(systemd, startable):
         while not systemd.may_control(name):
+            if version := _outdated_polkit():
+                return [
+                    f"polkit {version} is too old to let the user {systemd.user} control {name}.\n"
+                    f"{ROOT_DAEMON}"
+                ]
             if time.monotonic() > deadline:
                 return [
                     f"the user {systemd.user} still may not control {name}; install polkit 0.106 or"
@@ -311,3 +325,15 @@ def _ineffective(systemd: Systemd, granted: Permissions) -> Collection[str]:
                 ]
             time.sleep(0.1)
     return ()
+
+
+def _outdated_polkit() -> str | None:
+    """Return the version of polkit if it is installed and ignores rules, as on Ubuntu 22.04."""
+    try:
+        result = run_command(["pkaction", "--version"], timeout=setup.COMMAND_TIMEOUT)
+    except NoExitStatus:
+        return None
+    version = re.search(r"(\d+)\.(\d+)", result.stdout)  # versions from 121 have no dot
+    if version and (int(version[1]), int(version[2])) < POLKIT_WITH_RULES:
+        return version[0]
+    return None
