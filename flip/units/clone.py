@@ -41,7 +41,6 @@ Restart=no
 RestartForceExitStatus=
 WatchdogSec=0
 NotifyAccess=none
-BusName=
 PIDFile=
 RuntimeDirectoryPreserve=yes
 KillMode=control-group
@@ -102,7 +101,8 @@ def _service_sections(texts: Iterable[str]) -> Iterator[str]:
         for line in text.removeprefix("\N{BYTE ORDER MARK}").split("\n"):
             if heading := re.fullmatch(r"\s*\[([\w-]+)\]\s*", line):
                 inside = heading[1] == "Service"
-            if inside:
+            # Two services cannot share a bus name, and an empty BusName= does not reset it.
+            if inside and not re.match(r"\s*BusName\s*=", line):
                 yield line
         yield ""  # ends a continued line
 

@@ -67,6 +67,10 @@ class CloneTests(SynchronousTestCase):
         commands = [values for key, values in settings(self.text).items() if key[:4] == "Exec"]
         assert_that([*filter(None, commands)], equal_to([['-"/bin/id"']]))
 
+    def test_clone_omits_the_bus_name_because_systemd_rejects_an_empty_one(self):
+        self.clone("[Service]\nBusName=org.example.Web\n")
+        assert_that(settings(self.text), is_not(has_key("BusName")))
+
     def test_clone_affects_neither_other_units_nor_the_files_of_the_service(self):
         relations = "[Unit]\nConflicts=keepalived.service\nOnFailure=mail.service\n"
         files = "PIDFile=/run/flip.pid\nRuntimeDirectoryPreserve=no\n"
