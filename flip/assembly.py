@@ -33,6 +33,7 @@ from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
 from flip.node import Node
 from flip.programs.runner import HookProcesses
+from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch
@@ -59,6 +60,7 @@ class NodeEnvironment:
     :ivar kernel: connects to the host's network stack.
     :ivar ciphers: makes the cipher for a cluster key.
     :ivar crash_source: makes the listener for units that systemd restarts after a failure.
+    :ivar unit_query: asks systemd which units are active.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
@@ -86,6 +88,7 @@ class NodeEnvironment:
     left_armed: Callable[[Config], bool] = lambda config: False
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
     crash_source: CrashSourceFactory | None = None
+    unit_query: UnitQuery | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
 
@@ -154,6 +157,7 @@ class ReconfigurableNode(Node):
             is_local=env.host.has_address,
             surveyor=partial(env.in_thread, env.host.units),  # examines the host's systemd units
             crash_source=env.crash_source,
+            unit_query=env.unit_query,
         )
 
     @property

@@ -20,7 +20,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -64,6 +64,7 @@ from flip.programs.hooks import Hook
 from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
+from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy
 from flip.reconfiguration.file_watch import summary
@@ -160,6 +161,7 @@ class Daemon(MultiService):
             switching=self._switching,
             before_switch=self._before_switch,
             crash_source=partial(_crash_source, reactor),
+            unit_query=_unit_query(reactor),
         )
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
         extra_commands = self._extra_commands(disk, history, no_restart)
@@ -461,9 +463,23 @@ def _echo(reactor: Any) -> Echo:
 
 def _crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:
     """Return a listener on the system bus, imported lazily."""
-    from flip.units.crashes import CrashListener, system_socket
+    from flip.units.bus import system_socket
+    from flip.units.crashes import CrashListener
 
     return CrashListener(reactor, system_socket(os.environ), crashed)
+
+
+def _unit_query(reactor: Any) -> UnitQuery:
+    """Return a query over the system bus, which is imported on first use."""
+
+    @cache
+    def load() -> UnitQuery:
+        from flip.units.bus import system_socket
+        from flip.units.query import BusUnitQuery
+
+        return BusUnitQuery(reactor, system_socket(os.environ)).active
+
+    return lambda names: load()(names)
 
 
 def _data_points(config: Config) -> int:

@@ -44,6 +44,7 @@ from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
+from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.fence_supervisor import FenceSupervisor
 from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
 from flip.reconciler.hook_retries import resumed_late
@@ -81,6 +82,7 @@ class Node(OrderedService):
     :param is_local: returns whether this host has an IP address.
     :param surveyor: examines the host's systemd units.
     :param crash_source: makes the listener for units that systemd restarts after a failure.
+    :param unit_query: asks systemd which units are active.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -108,6 +110,7 @@ class Node(OrderedService):
         is_local: Callable[[str], bool] = lambda ip: False,
         surveyor: Surveyor | None = None,
         crash_source: CrashSourceFactory | None = None,
+        unit_query: UnitQuery | None = None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -126,6 +129,7 @@ class Node(OrderedService):
         self._guard = guard
         self._prober = prober
         self._crash_source = crash_source
+        self._unit_query = unit_query
         self._kernel = kernel
         self._is_local = is_local
         self._surveyor = surveyor
@@ -398,7 +402,7 @@ class Node(OrderedService):
             grants=leases,
             voter_poll=self._voter_poll,
             is_local=self._is_local,
-            surveyor=self._surveyor,
+            unit_query=self._unit_query,
         )
         self.shutdown = Shutdown(reactor, membership, reconciler)
         view = reconciler.cluster_view

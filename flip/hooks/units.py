@@ -26,6 +26,7 @@ from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
 RESTART_RULES = "Restart,RestartForceExitStatus"
 PROPERTIES = f"{STATE},{RESTART_RULES},Triggers,Upholds,ConsistsOf,BoundBy,Before"
+ACTIVE_STATES = ("active", "reloading", "refreshing")  # values of ActiveState
 # Seconds between two queries while a unit stops.
 FIRST_POLL = 0.01
 LONGEST_POLL = 0.25
@@ -114,7 +115,7 @@ class Unit:
     @property
     def active(self) -> bool:
         """True if the unit has started, and is not stopping or waiting for a restart."""
-        return self["ActiveState"] in ("active", "reloading", "refreshing")
+        return self["ActiveState"] in ACTIVE_STATES
 
     @property
     def recycles(self) -> bool:

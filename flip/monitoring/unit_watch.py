@@ -7,8 +7,9 @@ have a fault, such as a missing unit file or permission.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
@@ -17,7 +18,6 @@ from flip.config import ConfigSource, System
 from flip.log import Logger, few
 from flip.monitoring.unit_restarts import RestartHistory, UnitRestarts
 from flip.process.memories import Memory
-from flip.reconciler.active_units import Surveyor as Surveyor
 from flip.reconciler.reconciler import Reconciler
 from flip.timers import Timers
 from flip.unit_names import instance
@@ -32,6 +32,9 @@ TOLERATED = 2  # consecutive surveys that a busy systemd may leave unanswered
 # Until the first survey, the node is excluded for the same cause as before a first health check.
 # The subject tells such exclusions apart; with its space, no health check has this name.
 SUBJECT = " units"
+
+# Takes the systems, and whether to check permissions too; see `HostAccess.units`.
+Surveyor = Callable[[Sequence[System], bool], Deferred[Survey]]
 
 _log = Logger()
 

@@ -8,21 +8,18 @@ the hook decides about every unit that is inactive or unreadable, and about all 
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Sequence
-from dataclasses import replace
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.python.failure import Failure
 
-from flip.config import System
 from flip.log import Logger
 from flip.reconciler.holding import CHECK
 from flip.reconciler.resource_table import ResourceTable
 from flip.unit_names import instance
-from flip.units.findings import Survey
 from flip.wire.claims import Phase
 
-# Takes the systems, and whether to check permissions too; see `HostAccess.units`.
-Surveyor = Callable[[Sequence[System], bool], Deferred[Survey]]
+# Takes names of units, and fires with those that are known to be active.
+UnitQuery = Callable[[Sequence[str]], Deferred[frozenset[str]]]
 
 _log = Logger()
 
@@ -30,12 +27,12 @@ _log = Logger()
 class ActiveUnits:
     """The answer to the latest query about one system's units.
 
-    :param surveyor: makes the query. Without it, no unit is ever known to be active.
+    :param query: asks systemd. Without it, no unit is ever known to be active.
     """
 
-    def __init__(self, resource_table: ResourceTable, surveyor: Surveyor | None) -> None:
+    def __init__(self, resource_table: ResourceTable, query: UnitQuery | None) -> None:
         self._resource_table = resource_table
-        self._surveyor = surveyor
+        self._query = query
         self._is_waiting = False  # for the answer to a query
         self._active: frozenset[str] = frozenset()  # the units, with templates instantiated
         # The data points for which the answer counts, each with the start time of its last `alive`
@@ -50,21 +47,17 @@ class ActiveUnits:
 
         :param excepted: the data points for which the answer must not count.
         """
-        if self._surveyor is None or self._is_waiting:
+        if self._query is None or self._is_waiting:
             return
         last_hooks = self._idle_points(excepted)
         if not last_hooks:
             self._last_hooks = {}
             return
         self._is_waiting = True
-        system = self._resource_table.system
-        names = tuple(instance(unit, datum) for datum in last_hooks for unit in system.units)
-        systems = [replace(system, units=names)]  # a template would cover other instances too
-        with_permissions = False
-        query = maybeDeferred(self._surveyor, systems, with_permissions)
-        survey = await query.addErrback(_survey_failed)
+        units = self._resource_table.system.units
+        names = [instance(unit, datum) for datum in last_hooks for unit in units]
+        self._active = await maybeDeferred(self._query, names).addErrback(_query_failed)
         self._is_waiting = False
-        self._active = survey.active
         self._last_hooks = last_hooks
 
     def covers(self, datum: str) -> bool:
@@ -88,6 +81,6 @@ class ActiveUnits:
         }
 
 
-def _survey_failed(failure: Failure) -> Survey:
+def _query_failed(failure: Failure) -> frozenset[str]:
     _log.failure("unexpected error while querying the units", failure)
-    return Survey(running=None)
+    return frozenset()

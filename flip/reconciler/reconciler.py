@@ -11,10 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, System
@@ -31,7 +30,7 @@ from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
 from flip.reconciler.acquisitions import is_recreated
-from flip.reconciler.active_units import Surveyor
+from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
 from flip.reconciler.cluster_view import (
@@ -81,7 +80,7 @@ class Reconciler:
     :param grants: the lease client for exclusive systems.
     :param is_local: returns whether this host has an IP address.
     :param voter_poll: without it, an exclusive handover does not wait for the voters.
-    :param surveyor: queries systemd for the verification of units, in a thread.
+    :param unit_query: queries systemd for the verification of units.
     """
 
     def __init__(
@@ -96,7 +95,7 @@ class Reconciler:
         *,
         is_local: Callable[[str], bool] = lambda ip: False,
         voter_poll: VoterPoll | None = None,
-        surveyor: Surveyor | None = None,
+        unit_query: UnitQuery | None = None,
     ) -> None:
         self.voter_poll = voter_poll
         self._config = config
@@ -105,8 +104,7 @@ class Reconciler:
         self._journal = journal
         self._runner = runner
         self._grants = grants
-        # One query at a time, or a silent systemd would take the threads that durable writes need.
-        self._surveyor = None if surveyor is None else partial(DeferredLock().run, surveyor)
+        self._unit_query = unit_query
         self._scheduler = PassScheduler(
             clock, self._run_pass, lambda: pass_pause(self._config, membership), self._start_hooks
         )
@@ -207,7 +205,7 @@ class Reconciler:
             runner=self._runner if permit is None else permit.guard,
             verify_runner=self._runner,
             voter_poll=self.voter_poll,
-            surveyor=self._surveyor,
+            unit_query=self._unit_query,
         )
 
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:

@@ -36,7 +36,7 @@ from flip.exclusive.voter_poll import VoterPoll
 from flip.journal.journal import Held, Journal
 from flip.programs.call import Hook
 from flip.programs.runner import Runner
-from flip.reconciler.active_units import Surveyor
+from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.attempts import Attempts, RunTimes
 from flip.reconciler.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.cluster_view import ClusterView
@@ -95,7 +95,7 @@ class SystemReconciler:
         runner: Runner,
         verify_runner: Runner,
         voter_poll: VoterPoll | None = None,
-        surveyor: Surveyor | None = None,
+        unit_query: UnitQuery | None = None,
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
@@ -129,7 +129,7 @@ class SystemReconciler:
             verify_runner,
             quarantine,
             journal,
-            surveyor,
+            unit_query,
         )
         self.starts = self._verifier.starts
         outcomes = HookOutcomes(

@@ -23,7 +23,7 @@ from flip.log import LISTED, Logger
 from flip.membership.repeat import repeating
 from flip.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.programs.runner import Provider, Runner
-from flip.reconciler.active_units import ActiveUnits, Surveyor
+from flip.reconciler.active_units import ActiveUnits, UnitQuery
 from flip.reconciler.attempts import AttemptResult, attempt
 from flip.reconciler.holding import CHECK as CHECK
 from flip.reconciler.hook_queue import (
@@ -75,7 +75,7 @@ class Verification:
     different hook. Its result never causes a release directly.
 
     :param runner: runs the hook, even in exclusive systems, because it has no lease deadline.
-    :param surveyor: queries systemd; without it, a hook checks the units of each data point.
+    :param unit_query: queries systemd; without it, a hook checks the units of each data point.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class Verification:
         runner: Runner,
         quarantine: Quarantine,
         journal: Journal,
-        surveyor: Surveyor | None = None,
+        unit_query: UnitQuery | None = None,
     ) -> None:
         self.starts = Starts(resource_table, clock, scheduler)
         self._resource_table = resource_table
@@ -97,7 +97,7 @@ class Verification:
         self._runner = runner
         self._quarantine = quarantine
         self._journal = journal
-        self._active_units = ActiveUnits(resource_table, surveyor)
+        self._active_units = ActiveUnits(resource_table, unit_query)
         self._running: dict[str, Deferred[HookResult | HookFailed]] = {}  # except cancelled ones
         self._round = _Round.NONE
         self._early: dict[str, Holding] = {}  # the running early verifications

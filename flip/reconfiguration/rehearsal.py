@@ -69,6 +69,7 @@ def _import_modules(config: Config) -> None:
             import_module("flip.kernel.addressing.watch")
         if any(config.systems[name].units for name in config.me.systems):
             import_module("flip.units.crashes")
+            import_module("flip.units.query")
     except Exception as error:
         raise CannotRestart(f"Repair the installation: an import fails with {error!r}.") from error
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
@@ -93,6 +93,7 @@ class SimulatedNode(ReconfigurableNode):
             switching=partial(_switching, machine),
             history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
+            unit_query=lambda names: succeed(machine.services.active(names)),
         )
         super().__init__(environment, loaded, stored, machine.ticket)
         machine.ticket = None  # it is valid for this run only

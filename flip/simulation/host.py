@@ -138,11 +138,6 @@ class SimulatedHost:
                 for name, unit in machine.services.units.items()
                 if unit.restart_delay is not None
             },
-            active=frozenset(
-                name
-                for name, unit in machine.services.units.items()
-                if unit.state is UnitState.ACTIVE
-            ),
         )
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:

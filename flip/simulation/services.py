@@ -114,6 +114,11 @@ class Services:
         """Return the units that run for a data point."""
         return [unit for unit in self.units.values() if unit.point == point]
 
+    def active(self, names: Iterable[str]) -> frozenset[str]:
+        """Return those of the units that are active."""
+        known = (self.units[name] for name in names if name in self.units)
+        return frozenset(unit.name for unit in known if unit.state is UnitState.ACTIVE)
+
     @property
     def hindered(self) -> bool:
         """True if jobs may fail or be slow, or a slow one may still be running."""

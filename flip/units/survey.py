@@ -29,8 +29,7 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
         fault = UnitFault(f"systemd cannot be queried: {error.details}", remedy)
         return Survey(dict.fromkeys(names, fault), running=None)
     running = frozenset(name for name, unit in units.items() if not unit.stopped)
-    active = frozenset(name for name, unit in units.items() if unit.active)
-    return Survey(faults, running, restarting=_restarting(units), active=active)
+    return Survey(faults, running, restarting=_restarting(units))
 
 
 def _restarting(units: dict[str, Unit]) -> dict[str, RestartingUnit]:

@@ -1,20 +1,19 @@
 """The one query per system that replaces a hook per data point while all units are active."""
 
 from collections import Counter
+from functools import partial
 
 from hamcrest import assert_that, empty, equal_to, has_key, is_not
 from twisted.internet.defer import Deferred
 
 from flip.reconciler.active_units import ActiveUnits
-from flip.reconciler.reconciler import Reconciler
 from flip.simulation import hooks
-from flip.units.findings import Survey
-from tests.cluster.service_case import ServiceCase, Steps, described
+from tests.cluster.service_case import ServiceCase
 
 INTERVAL = 2
 JOBS = {"data": ["a", "b", "c"], "units": ["job@.service"]}
 UNITS = ("job@a.service", "job@b.service", "job@c.service")
-ALL_ACTIVE = Survey(active=frozenset(UNITS))
+ALL_ACTIVE = frozenset(UNITS)
 
 
 class ActiveUnitsTests(ServiceCase):
@@ -23,7 +22,7 @@ class ActiveUnitsTests(ServiceCase):
         self.checks = Counter()  # the runs of the units hook for the event "check", by data point
         self.queries = []  # the units of each
         self.pending = []  # the queries that the test has to answer
-        self.answer = "true"  # or "silent", "error", or a `Survey`
+        self.answer = "true"  # or "silent", "error", or a set of units
         run_units = hooks.run_units
         construct = ActiveUnits.__init__
 
@@ -32,16 +31,16 @@ class ActiveUnitsTests(ServiceCase):
                 self.checks[call.datum] += 1
             run_units(machine, call, *callbacks)
 
-        def intercept(active_units, table, surveyor):
-            construct(active_units, table, lambda *arguments: self.query(surveyor, *arguments))
+        def intercept(active_units, table, query):
+            construct(active_units, table, partial(self.query, query))
 
         self.patch(hooks, "run_units", count_checks)
         self.patch(ActiveUnits, "__init__", intercept)
 
-    def query(self, surveyor, systems, permissions):
-        self.queries += [system.units for system in systems]
+    def query(self, real_query, names):
+        self.queries.append(tuple(names))
         if self.answer == "true":
-            return surveyor(systems, permissions)
+            return real_query(names)
         if self.answer == "error":
             raise RuntimeError
         if self.answer == "silent":
@@ -75,9 +74,8 @@ class ActiveUnitsTests(ServiceCase):
         self.expect_repair_of_only("a")
 
     def test_failed_query_restarts_nothing_and_hides_no_crash(self):
-        """One unit that systemctl cannot read makes the query fail for all."""
         self.settled()
-        self.answer = Survey(running=None)
+        self.answer = frozenset()
         self.expect_steps(5 * INTERVAL)
         self.expect_repair_of_only("c")
 
@@ -97,7 +95,7 @@ class ActiveUnitsTests(ServiceCase):
         self.answer = "silent"
         self.world.run_until(lambda: self.pending, INTERVAL)
         self.world["n0"].running_node.parts.reconciler.systems["ip"].stop()
-        self.pending[0].callback(Survey())
+        self.pending[0].callback(frozenset())
         self.world.run(INTERVAL)
         assert_that(self.checks, empty())
 
@@ -112,7 +110,7 @@ class ActiveUnitsTests(ServiceCase):
         self.answer = "silent"
         self.world.run(2 * INTERVAL)
         self.fault("crash-unit n0/job@a.service")
-        self.pending[0].callback(Survey(running=None))
+        self.pending[0].callback(frozenset())
         self.expect_steps(0.5, "n0 +job@a.service")
 
     def test_verify_goes_on_during_silence(self):
@@ -123,7 +121,6 @@ class ActiveUnitsTests(ServiceCase):
         self.expect_steps(3 * INTERVAL, "n0 -job@a.service", "n0 +job@a.service")
 
     def test_query_names_the_instances_that_this_node_holds(self):
-        """For a template, a survey would make systemd load, and warn about, a further instance."""
         self.settled(type="shard")
         self.world.run(INTERVAL)
         assert_that(sorted(self.queries), equal_to([(name,) for name in UNITS]))
@@ -164,30 +161,3 @@ class ActiveUnitsTests(ServiceCase):
         self.world["n0"].running_node.parts.reconciler.systems["ip"].pause(True)
         self.world.run(3 * INTERVAL)
         assert_that(self.queries, empty())
-
-
-class ThreadTests(ServiceCase):
-    def test_silent_systemd_occupies_one_thread_for_all_systems(self):
-        description = described(**JOBS)
-        other = {"type": "failover", "data": ["d"], "units": ["other.service"]}
-        description["cluster"]["system"]["other"] = other
-        for server in description["servers"].values():
-            server["systems"] = ["ip", "other"]
-        blocked = []
-
-        def block(systems, permissions):
-            blocked.append(Deferred())
-            return blocked[-1]
-
-        construct = Reconciler.__init__
-        self.patch(
-            Reconciler,
-            "__init__",
-            lambda *arguments, **options: construct(*arguments, **options | {"surveyor": block}),
-        )
-        self.world = self.cluster(description)
-        steps = Steps(self.world)
-        self.world.start()
-        self.world.run(10 * INTERVAL)
-        assert_that({step.split()[0] for step in steps.seen}, equal_to({"n0"}))
-        assert_that((len(steps.seen), len(blocked)), equal_to((4, 1)))

@@ -24,6 +24,12 @@ FILES = {
 UNITS = [MOUNT, "db.service", "w@.service", "job.timer", "all.target"]
 RUNNING = [MOUNT, "db.service", f"w@{VIPS[0]}.service", "job.service", "part.service"]
 AS_FLIP = "setpriv --reuid=flip --regid=flip --clear-groups systemctl --no-ask-password"
+# Comes first in the service's PATH, and records for which hook, if any, each command runs.
+LOGGING_SYSTEMCTL = """\
+#!/bin/sh
+[ "$(id -u)" = 0 ] || echo "${FLIP_EVENT:-survey}" >> /run/flip/calls
+exec /usr/bin/systemctl "$@"
+"""
 
 
 class UnitTests(ClusterCase):
@@ -58,6 +64,24 @@ class UnitTests(ClusterCase):
         self.host.shut_down("reboot")
         assert_that(record.read_text(), contains_string("table"))
         assert_that(record.read_text(), is_not(contains_string(VIPS[0])))
+
+    def test_units_are_watched_without_a_hook_and_repaired_also_after_a_restart_of_dbus(self):
+        def latest_calls():
+            return self.host.attempt("tail -n 3 /run/flip/calls").stdout.split()
+
+        def main_pid():
+            return self.host.run(f"systemctl show --value -p MainPID w@{VIPS[0]}.service")
+
+        self.host.write("/usr/local/bin/systemctl", LOGGING_SYSTEMCTL)
+        self.host.run("chmod +x /usr/local/bin/systemctl")
+        self.serve()
+        for disturbance in ("true", "systemctl restart dbus"):
+            self.host.run(f"{disturbance}; rm /run/flip/calls")
+            wait_until(lambda: latest_calls() == ["survey"] * 3, "no hook has run for 20 s")
+            crashed = main_pid()
+            self.host.run(f"kill -9 {crashed}")
+            wait_until(lambda old=crashed: main_pid() not in ("0", old), "it has restarted")
+            self.wait_until_healthy()
 
     def test_sandbox_sees_a_mount_come_and_go_even_if_it_was_made_before(self):
         def mounted():

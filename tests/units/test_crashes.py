@@ -13,7 +13,8 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from flip.units import crashes
-from flip.units.crashes import SYSTEM_SOCKET, CrashListener, system_socket
+from flip.units.bus import SYSTEM_SOCKET, system_socket
+from flip.units.crashes import CrashListener
 from tests.required import require
 from tests.waiting import wait_in_reactor
 

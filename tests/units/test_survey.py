@@ -48,14 +48,6 @@ class SurveyTests(UnitsCase):
         assert_that((found.faults, found.running), equal_to(({}, {"w@b.service", "v@c.mount"})))
         assert_that(self.systemd.queries, equal_to([("systemctl", None)]))
 
-    def test_unit_that_is_starting_or_stopping_runs_but_is_not_active(self):
-        states = ("active", "reloading", "activating", "deactivating", "failed")
-        for state in states:
-            self.systemd.install(f"{state}.service", ActiveState=state)
-        systems = self.configure(*(f"{state}.service" for state in states))
-        found = survey(Systemd(), systems, permissions=False)
-        assert_that(found.active, equal_to({"active.service", "reloading.service"}))
-
     def test_units_that_systemd_restarts_are_listed_with_their_real_names(self):
         self.systemd.install("a.service", Id="real.service", Restart="on-failure", NRestarts=4)
         self.systemd.install("b.service", Restart="no", NRestarts=0)
