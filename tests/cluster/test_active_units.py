@@ -148,13 +148,18 @@ class ActiveUnitsTests(ServiceCase):
         assert_that(self.checks, equal_to({"a": 1}))
 
     def test_answer_confirms_no_start(self):
+        """If all starts are unconfirmed, no query replaces the previous answer."""
         self.answer = ALL_ACTIVE
-        self.settled()
-        system = self.world["n0"].running_node.parts.reconciler.systems["ip"]
-        system.starts.add("a", repair=False)
-        self.fault("crash-unit n0/job@a.service")
-        self.world.run_until(lambda: self.steps.seen, 2 * INTERVAL)
-        assert_that(system.starts.unconfirmed(), has_key("a"))
+        for started in ("a", "abc"):
+            self.settled()
+            system = self.world["n0"].running_node.parts.reconciler.systems["ip"]
+            self.world.run_until(lambda: self.queries, INTERVAL)
+            self.world.run(INTERVAL - 0.5)
+            for datum in started:
+                system.starts.add(datum, repair=False)
+            self.fault("crash-unit n0/job@a.service")
+            self.world.run_until(lambda: self.steps.seen, 2 * INTERVAL)
+            assert_that(system.starts.unconfirmed(), has_key("a"))
 
     def test_paused_system_is_not_queried(self):
         self.settled()
