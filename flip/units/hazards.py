@@ -14,10 +14,10 @@ from flip.config import System
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
-from flip.unit_names import instance
+from flip.unit_names import instance, is_template
 from flip.units.dependencies import BOOT as BOOT
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
-from flip.units.mounts import unlisted_mounts
+from flip.units.mounts import INSTANCE_LIMIT, unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
 LONGEST_ADVISED_STOP = 3600  # seconds; a lease that waits for a longer one is of no use
@@ -67,7 +67,8 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         # A release also waits for the job of a timer, and for the parts of a target.
         names = (name for unit in installed for name in (*unit.names("Triggers"), *unit.parts))
         awaited = systemd.show(names, STOP_TIMEOUTS).values()
-        yield from _slow_stops(system, [*installed, *awaited])
+        slowest = [_slowest_instance(systemd, system, unit) for unit in installed]
+        yield from _slow_stops(system, [*slowest, *awaited])
 
 
 def _is_verified(system: System) -> bool:
@@ -178,23 +179,46 @@ def _unwatchable(system: System, unit: Unit) -> str | None:
     return None
 
 
+def _slowest_instance(systemd: Systemd, system: System, unit: Unit) -> Unit:
+    """Return a unit, or the instance of a template to which a drop-in gives the longest stop."""
+    if not is_template(unit.name):
+        return unit
+    names = (instance(unit.name, datum) for datum in system.data[:INSTANCE_LIMIT])
+    return max((unit, *systemd.show(names, STOP_TIMEOUTS).values()), key=_longest_stop)
+
+
+def _stop_timeout(unit: Unit) -> str:
+    return unit["TimeoutStopUSec"] or unit["TimeoutUSec"]
+
+
+def _stop_steps(unit: Unit) -> int:
+    """Return how often systemd may apply a unit's stop timeout.
+
+    It does so for each command, for the wait after SIGTERM, and for a wait after ExecStopPost=.
+    """
+    post_commands = unit.count_commands("ExecStopPost")
+    waits = 2 if post_commands else 1
+    return unit.count_commands("ExecStop") + post_commands + waits
+
+
+def _longest_stop(unit: Unit) -> float:
+    return _stop_steps(unit) * seconds(_stop_timeout(unit))
+
+
+def _describe_stop(unit: Unit) -> str:
+    steps = _stop_steps(unit)
+    repeats = f" for each of {steps} steps" if steps > 1 else ""
+    return f"{_as_configured(unit.name)} ({_stop_timeout(unit)}{repeats})"
+
+
 def _slow_stops(system: System, units: list[Unit]) -> Iterator[str]:
     """Yield a warning if stopping the units one after another may outlast `hook_timeout`."""
-    by_name = {_as_configured(unit.name): unit for unit in units}
-    longest = 0.0
-    slow = []
-    for name, unit in by_name.items():
-        span = unit["TimeoutStopUSec"] or unit["TimeoutUSec"]
-        # systemd applies the timeout to each command, and again to the wait after SIGTERM.
-        steps = unit.count_commands("ExecStop") + 1 + unit.count_commands("ExecStopPost")
-        if seconds(span):
-            longest += steps * seconds(span)
-            slow.append(
-                f"{name} ({span} for each of {steps} steps)" if steps > 1 else f"{name} ({span})"
-            )
+    distinct = {unit["Id"]: unit for unit in units}.values()
+    longest = sum(map(_longest_stop, distinct))
+    slow = [_describe_stop(unit) for unit in distinct if _longest_stop(unit)]
     if longest <= system.hook_timeout:
         return
-    advice = 'set "fence": "watchdog", or lower TimeoutStopSec (TimeoutSec for a mount)'
+    advice = 'set "fence": "watchdog", or lower TimeoutStopSec (TimeoutSec for a mount or socket)'
     if longest <= LONGEST_ADVISED_STOP:
         advice += f", or {hook_timeout_advice(system, longest)}, which slows every failover"
     yield (

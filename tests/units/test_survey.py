@@ -128,11 +128,23 @@ class HazardTests(UnitsCase):
     def test_stop_timeout_counts_for_each_command_and_for_the_signal(self):
         self.systemd.install("a.service", TimeoutStopUSec="4s", ExecStop=TRUE)
         self.expect("a.service", exclusive=True)
-        for command in ("ExecStop", "ExecStopPost"):
+        for command, steps in (("ExecStop", 3), ("ExecStopPost", 4)):
             self.systemd.install("a.service", TimeoutStopUSec="4s", ExecStop=TRUE)
             self.systemd.set("a.service", **{command: TRUE})
-            self.expect("a.service", "(4s for each of 3 steps) is longer", exclusive=True)
-            self.expect("a.service", "raise hook_timeout to 12000", exclusive=True)
+            self.expect("a.service", f"(4s for each of {steps} steps) is longer", exclusive=True)
+            self.expect("a.service", f"raise hook_timeout to {steps * 4000}", exclusive=True)
+
+    def test_slowest_instance_of_a_template_counts(self):
+        self.systemd.install("w@.service", "w@a.service", TimeoutStopUSec="6s")
+        self.expect("w@.service", exclusive=True, data="ab")
+        self.systemd.install("w@b.service", TimeoutStopUSec="80s")
+        self.expect("w@.service", "of w@b.service (80s) is longer", exclusive=True, data="ab")
+
+    def test_unit_with_two_names_counts_once(self):
+        self.systemd.install("a.service", "alias.service", Id="a.service", TimeoutStopUSec="6s")
+        self.systemd.install("a.timer", Triggers="a.service")
+        systems = self.configure("alias.service", "a.timer", exclusive=True)
+        assert_that(hazards(Systemd(), systems), empty())
 
     def test_stop_timeouts_of_several_units_add_up(self):
         self.systemd.install("a.service", "b.service", TimeoutStopUSec="6s")
