@@ -64,7 +64,10 @@ def _settings(interval: float, per_interval: int, timeout: float) -> Any:
     """Return a stand-in for a `ConfigSource`, with the settings that `Detector` reads."""
     return SimpleNamespace(
         current=SimpleNamespace(
-            gossip_interval=interval, ping_per_interval=per_interval, ping_timeout=timeout
+            gossip_interval=interval,
+            ping_per_interval=per_interval,
+            ping_timeout=timeout,
+            servers={},
         )
     )
 

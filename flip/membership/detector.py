@@ -521,11 +521,14 @@ class Detector:
         """Log the first failed probe of a peer that was never seen; it may just start later."""
         if id in self._quorum_tracker.reachable or self._roster[id].record is not None:
             return
+        server = self._config.current.servers.get(id)
+        if server is None:
+            return  # the released constructor takes no servers
         log = _log.debug if len(self._roster.others) > SMALL else _log.info
         log(
             "this node has never seen {peer}: flip may not run there yet, or {cause}",
             peer=id,
-            cause=suspect_firewall([self._config.current.servers[id].port]),
+            cause=suspect_firewall([server.port]),
         )
 
     def _others_replied(self, since: float, suspect: str, witnessed: bool) -> bool:
