@@ -15,6 +15,9 @@ from tests.watchdog.stand_in import StandIn
 
 A, B, C = IDS
 DATUM = DATA[0]
+# Milliseconds for a probe and for a hook. A stall that exceeds either causes a further acquisition.
+# The fenced lease, and with it the hold-down at the first start, is six times as long.
+TIMEOUT = 10_000
 ROLE_CHECK = """\
 read -r answer < {directory}/answer-$FLIP_NODE
 case $answer in
@@ -30,12 +33,13 @@ class RoleTestCase(ReleaseTestCase):
     release = "f0a11edb"
 
     def configure(self, **system):
-        cluster = ExclusiveCluster(gossip_interval=300, ping_timeout=3000)  # no false failover
+        cluster = ExclusiveCluster(gossip_interval=300, ping_timeout=TIMEOUT)
         self.addCleanup(cluster.close)
         self.addCleanup(self._look_for_tracebacks, cluster)
         program = cluster.hook("role", ROLE_CHECK.format(directory=cluster.root))
         check = {"role": True, "run": program, "interval": 200, "timeout": 60_000}
-        cluster.system.update(type="failover", data=[DATUM], check=check, **system)
+        cluster.system.update(type="failover", data=[DATUM], check=check, hook_timeout=TIMEOUT)
+        cluster.system.update(system)
         self.prepare(cluster)
         for id in IDS:
             self.answer(id, "standby")
@@ -49,11 +53,15 @@ class RoleTestCase(ReleaseTestCase):
         self.nodes.nodes[id].send(SIGTERM)
         self.nodes.nodes[id].wait(10)
 
-    def acquisitions(self):
-        return [span.node for span in self.nodes.spans()]
+    def assert_acquired_by(self, *ids):
+        """Assert which nodes have acquired the data point, in order, and that no two overlapped."""
+        spans = self.nodes.spans()
+        logs = "\n".join(f"--- {id}\n{self.nodes.logged(id)}" for id in IDS)
+        assert_that([span.node for span in spans], equal_to([*ids]), logs)
+        assert_that(overlaps(spans), empty(), logs)
 
     def await_owners(self, *ids):
-        self.nodes.wait(lambda: self.nodes.holders()[DATUM] == {*ids}, 10, f"the owners are {ids}")
+        self.nodes.wait(lambda: self.nodes.holders()[DATUM] == {*ids}, 20, f"the owners are {ids}")
 
     def await_role(self, id, *roles):
         def seen_by(observer):
@@ -99,8 +107,7 @@ class MixedClusterTests(RoleTestCase):
 
         self.answer(C, "primary")
         self.await_owners(C)
-        assert_that(self.acquisitions(), equal_to([B, A, C]))
-        assert_that(overlaps(self.nodes.spans()), empty())
+        self.assert_acquired_by(B, A, C)
 
     def test_standby_setting_is_refused_while_an_older_member_runs_or_is_stopped(self):
         cluster = self.nodes
@@ -173,6 +180,5 @@ class RollingUpgradeTests(RoleTestCase):
         self.await_alarm(B, "primary-barred")
         self.answer(C, "primary")
         self.await_fenced_owner(C)
-        assert_that(self.acquisitions(), equal_to([A, A, C]))
-        assert_that(overlaps(self.nodes.spans()), empty())
+        self.assert_acquired_by(A, A, C)
         assert_that([id for id in IDS if self.devices[id].resets], empty())
