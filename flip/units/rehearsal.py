@@ -61,13 +61,18 @@ def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:
             return _unable(own_user(), error.details)
         return _report(process, own_user())
     systemd = Systemd()
-    properties = f"LoadState,NeedDaemonReload,User,ExecStart,{clone.PROPERTIES}"
+    properties = f"LoadState,NeedDaemonReload,User,MainPID,ExecStart,{clone.PROPERTIES}"
     service = systemd.show([unit], properties)[unit]
     user = service["User"] or "root"
     if service["LoadState"] != "loaded":
         return _unable(user, f"{unit} is {service['LoadState'].replace('-', ' ')}")
     if service["NeedDaemonReload"] == "yes":
         return _unable(user, f"{unit} has changed on disk; run 'systemctl daemon-reload'")
+    if _runs_as_different_user(service["MainPID"], user):
+        # systemd would give the service's directories to the clone's user, and lock the node out.
+        return _unable(
+            user, f"{unit} still runs as its former user; run 'systemctl restart {unit}'"
+        )
     command = (_interpreter(service), *arguments)
     return _report(clone.run_in_clone(systemd, service, command, TIMEOUT), user)
 
@@ -95,6 +100,16 @@ def own_user() -> str:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return str(os.geteuid())
+
+
+def _runs_as_different_user(pid: str, user: str) -> bool:
+    """Return whether a process exists, and does not belong to a user, given by name or ID."""
+    try:
+        status = Path("/proc", pid, "status").read_text(errors="replace")
+        user_id = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
+    except (OSError, KeyError):
+        return False  # the service is stopped, or systemd will report the unknown user
+    return f"\nUid:\t{user_id}\t" not in status
 
 
 def _interpreter(service: Unit) -> str:

@@ -196,7 +196,12 @@ class UnitTests(OlderCase):
         if start:
             host.run(ENABLE)
         remedy = refusal.stdout.partition("is too old")[2]
-        host.run("\n".join(re.findall(r"^  (.*)$", remedy, re.M)))
+        *change_user, restart = re.findall(r"^  (.*)$", remedy, re.M)
+        host.run("\n".join(change_user))
+        if start:
+            assert_that(host.run("flip check 2>&1"), contains_string("former user"))
+            assert_that(host.run(f"stat -c %U /var/lib/flip/{host}"), equal_to("flip"))
+        host.run(restart)
         return host.run(command)
 
     def assert_runs_on(self, host):

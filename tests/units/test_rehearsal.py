@@ -1,6 +1,8 @@
 """Testing a file as the service would run it, and the warnings of `flip check` about that."""
 
 import json
+import os
+import pwd
 import sys
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -87,7 +89,7 @@ class CheckCommandTests(RehearsalCase):
     def install(self, unit, twistd="/nonexistent/twistd", file=None, **properties):
         argv = f"{twistd} --nodaemon --pidfile= flip --config {file or self.path}"
         start = f"{{ path={twistd} ; argv[]={argv} ; ignore_errors=no }}"
-        self.systemd.install(unit, User="flip", ExecStart=start, **properties)
+        self.systemd.install(unit, ExecStart=start, **{"User": "flip"} | properties)
 
     def run_in_clone(self, systemd, service, command, timeout):
         self.runs.append((service.name, command[0], *command[4:]))
@@ -98,6 +100,8 @@ class CheckCommandTests(RehearsalCase):
         return CompletedProcess(command, 0, msgspec.json.encode(self.found).decode(), "")
 
     def warnings(self, *options):
+        self.out.seek(0)
+        self.out.truncate()
         assert_that(self.flip("check", "--json", "-c", self.write(), *options), equal_to(0))
         answer = json.loads(self.out.getvalue())
         return [str(Problem(**one)) for one in answer["warnings"] if ".service" in one["message"]]
@@ -153,6 +157,18 @@ class CheckCommandTests(RehearsalCase):
     def test_crash_of_the_program_is_not_a_success(self):
         self.found = "Traceback\nImportError: msgspec\n"
         assert_that(self.warnings(), contains_exactly(contains_string("ImportError: msgspec")))
+
+    def test_service_is_not_cloned_while_it_still_runs_as_a_former_user(self):
+        for user in ("4242", "daemon"):
+            self.install("flip.service", User=user, MainPID=os.getpid())
+            assert_that(self.warnings(), contains_exactly(contains_string("systemctl restart")))
+        assert_that(self.runs, empty())
+
+    def test_running_service_is_cloned_if_its_user_is_unchanged(self):
+        for user in (os.getuid(), pwd.getpwuid(os.getuid()).pw_name):
+            self.install("flip.service", User=user, MainPID=os.getpid())
+            self.warnings()
+        assert_that(len(self.runs), equal_to(2))
 
     def test_unit_that_systemd_would_not_run_as_written_is_a_problem(self):
         for properties, text in (
