@@ -80,6 +80,21 @@ class AllowTests(UnitsCase):
         self.allow()
         assert_that(self.allowed(), equal_to(["a.service", "b.service"]))
 
+    def test_join_file_is_refused_until_the_node_has_fetched_the_configuration(self):
+        self.configure("a.service")
+        revision = load(self.path)
+        self.allow("b.service")
+        del self.description["cluster"]
+        for server in self.description["servers"].values():
+            server["systems"] = []
+        self.write()
+        self.allow(status=1)
+        assert_that(self.err.getvalue(), contains_string("Start the node"))
+        assert_that(self.allowed(), equal_to(["b.service"]))
+        self.patch(committed, "local_configs", lambda path, file: [revision])
+        self.allow()
+        assert_that(self.allowed(), equal_to(["a.service"]))
+
     def test_unit_stays_allowed_while_it_runs(self):
         self.allow("a.service", "w@.service")
         self.systemd.install("a.service", "w@x.service", ActiveState="active")

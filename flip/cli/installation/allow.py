@@ -88,6 +88,11 @@ def run(args: argparse.Namespace) -> int:
     # The configuration also shows whether a system still needs the permission that is revoked.
     reads_config = not is_explicit or (revokes_users and os.path.exists(args.config))
     configs = or_exit(lambda: _local_configs(args.config, args.id)) if reads_config else []
+    if not is_explicit and all(config.joining for config in configs):
+        raise NotAllowed(
+            "This host has not fetched the cluster's configuration yet. Start the node and repeat"
+            " this command, or name the units: flip allow UNIT..."
+        )
     with_users = _systems_with_users(configs)
     if with_users and revokes_users:
         raise NotAllowed(f"The system {with_users[0]} still sets 'user'; remove that first.")
