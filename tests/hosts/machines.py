@@ -1,8 +1,10 @@
 """Debian hosts under systemd-nspawn, and a client, on a bridge without any other connection."""
 
 import os
+import re
 import shutil
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -294,8 +296,9 @@ class Host:
     def init(self):
         """Return the process ID of systemd on this machine, or None."""
         processes = self.cgroup / "payload" / "init.scope" / "cgroup.procs"
-        return (
-            min(map(int, processes.read_text().split()), default=None)
-            if processes.exists()
-            else None
-        )
+        # Its short-lived children are in the same group, and may have lower IDs.
+        for pid in processes.read_text().split() if processes.exists() else ():
+            with suppress(OSError):  # it has exited
+                if re.search(r"(?m)^NSpid:.*\t1$", Path("/proc", pid, "status").read_text()):
+                    return int(pid)
+        return None
