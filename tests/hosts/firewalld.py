@@ -76,7 +76,11 @@ class PackageTests(FirewalldCase):
         host.run(f"{INSTALL}; firewall-cmd --reload")
         assert_that(host.run("firewall-cmd --info-service=flip"), contains_string("2200/udp"))
         host.run("firewall-cmd --permanent --add-service=flip")
-        host.run("apt-get purge -y flip-ha; firewall-cmd --reload; firewall-cmd --state")
+        host.run("systemctl stop firewalld; apt-get purge -y flip-ha; systemctl start firewalld")
+        host.run("firewall-cmd --reload; firewall-cmd --query-service=flip")
+        host.run("firewall-cmd --permanent --remove-service=flip")
+        host.run(f"firewall-cmd --permanent --delete-service=flip; {INSTALL}; dpkg --purge flip-ha")
+        host.run("test ! -e /etc/firewalld/services/flip.xml; firewall-cmd --reload")
 
 
 class PipTests(FirewalldCase):
