@@ -46,7 +46,8 @@ if "FLIP_RESTART" in os.environ and os.fork():
 
 class LaunchTests(SynchronousTestCase):
     def setUp(self):
-        self.root = Path(self.enterContext(TemporaryDirectory()))
+        # A daemonized node is no child, and may still be writing its state when the test ends.
+        self.root = Path(self.enterContext(TemporaryDirectory(ignore_cleanup_errors=True)))
         self.control, self.log = self.root / "control", self.root / "log"
         hooks = {}
         for name in ("alive", "down"):
