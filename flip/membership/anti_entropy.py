@@ -6,6 +6,9 @@ equal, or a member's claims do not fit a datagram, two nodes exchange their whol
 an exchange, before it is ready. `Membership` calls this module after each event that may make an
 exchange due.
 
+An exchange also serves as a *test* of TCP. A stateful firewall can pass gossip through a closed
+port, which would otherwise go unnoticed until a move or a configuration change is refused.
+
 A *large* cluster has more than `SMALL` peers. There `start_due` paces the exchanges of the initial
 sync; in a small one, `acked` starts them at once.
 """
@@ -22,10 +25,11 @@ from flip.config.values import ConfigSource
 from flip.membership.dissemination import SMALL
 from flip.membership.health import Health
 from flip.membership.quorum import QuorumTracker
-from flip.membership.roster import Member, Roster
+from flip.membership.roster import Change, Member, Roster
 
 FOLLOW_UPS = 2  # peers probed after each matching digest, until the initial sync is complete
 RECHECK = 30.0  # seconds between retries with a peer whose last exchange failed
+RETEST = 300.0  # seconds between tests of TCP
 
 
 class Digests(Protocol):
@@ -91,6 +95,9 @@ class AntiEntropy:
         self._last_fallback = float("-inf")  # when a random peer or a third party was last tried
         # By member: the stamp of the record whose claims were last fetched, and the time.
         self._fetches: dict[str, tuple[tuple[int, int], float]] = {}
+        self._untested: set[str] = set()  # the peers for which a test of TCP is due
+        self._retest_at = self._now + RETEST
+        roster.subscribe(self._changed)
 
     def acked(self, peer: str) -> None:
         """Handle an ack from `peer`, which may be needed for the initial sync with a quorum."""
@@ -104,9 +111,11 @@ class AntiEntropy:
             self._try(peer)
 
     def start_due(self) -> None:
-        """Start the exchanges that are due: for divergence, lost quorum, retries and claims."""
-        if self._quorum_tracker.ready and not self._has_work():
-            return  # the usual case: the initial sync is over, and gossip suffices
+        """Start the exchanges that are due: divergence, lost quorum, retries, claims and tests."""
+        if self._quorum_tracker.ready:
+            self._test_tcp()
+            if not self._has_work():
+                return  # the usual case: the initial sync is over, and gossip suffices
         if self._is_large_cluster:
             # Exchanges follow one another, so that they slow down when the nodes do.
             if self._exchanges.busy and self._now - self._last_attempt < self._pause:
@@ -149,6 +158,25 @@ class AntiEntropy:
         if peer is not None:
             self._fetches[member.id] = member.record.stamp, self._now
             self._begin(peer)
+
+    def _changed(self, change: Change) -> None:
+        """Test TCP to each new run of a peer, unless a large cluster would flood it with tests."""
+        if change.record is None or change.member == self._roster.me:
+            return
+        before = change.record_before
+        is_new_run = before is None or before.boot != change.record.boot
+        if is_new_run and not self._is_large_cluster:
+            self._untested.add(change.member)
+
+    def _test_tcp(self) -> None:
+        """Start the tests that are due; that of an unreachable peer waits for its return."""
+        if self._now >= self._retest_at:
+            self._retest_at = self._now + RETEST
+            peers = self._roster.others
+            self._untested = {self._rng.choice(peers)} if self._is_large_cluster else set(peers)
+        for peer in sorted(self._untested):
+            if self._quorum_tracker.reachable.get(peer):
+                self._try(peer)
 
     def _has_work(self) -> bool:
         """Return whether a digest differs, an exchange has failed, or claims are unknown."""
@@ -237,6 +265,7 @@ class AntiEntropy:
         if self._may_try(peer):
             self._last_attempt = self._now
             self._tried_at[peer] = self._last_attempt
+            self._untested.discard(peer)
             self._begin(peer)
 
     @property

@@ -6,7 +6,7 @@ import random
 
 from hamcrest import assert_that, empty, equal_to, has_length, is_in
 
-from flip.membership.anti_entropy import RECHECK, AntiEntropy
+from flip.membership.anti_entropy import RECHECK, RETEST, AntiEntropy
 from flip.wire.claims import Phase
 from flip.wire.messages import Update
 from tests.membership.anti_entropy_case import (
@@ -214,6 +214,63 @@ class AntiEntropyTests(AntiEntropyTestCase):
         self.roster.merge((Update("a", record("a", claims_hash=b"whatever")),), "c")
         self.anti_entropy.start_due()
         assert_that(self.begun, empty())
+
+
+class TcpTestTests(AntiEntropyTestCase):
+    """The exchanges with which a ready node tests TCP."""
+
+    def become_ready(self):
+        self.gain_quorum()
+        for peer in self.roster.others:
+            self.quorum_tracker.synced(peer)
+        self.quorum_tracker.judge()
+
+    def hear(self, peer, **fields):
+        self.roster.merge([with_claims(peer, {}, **fields)], peer)
+
+    def exchanges_after(self, seconds):
+        self.begun.clear()
+        self.clock.advance(seconds)
+        self.anti_entropy.start_due()
+        return self.begun
+
+    def test_each_run_of_a_peer_is_tested_once(self):
+        self.become_ready()
+        self.hear("b")
+        assert_that(self.exchanges_after(0), equal_to(["b"]))
+        self.hear("b", incarnation=6)
+        assert_that(self.exchanges_after(INTERVAL), empty())
+        self.hear("b", incarnation=7, boot=2)
+        assert_that(self.exchanges_after(INTERVAL), equal_to(["b"]))
+
+    def test_exchange_of_the_initial_sync_counts_as_the_test(self):
+        self.hear("b")
+        self.hear("c")
+        self.gain_quorum()
+        self.anti_entropy.acked("b")
+        assert_that(self.exchanges_after(INTERVAL), empty())
+        self.become_ready()
+        assert_that(self.exchanges_after(INTERVAL), equal_to(["c"]))
+
+    def test_all_peers_are_tested_periodically(self):
+        self.become_ready()
+        for _ in range(2):
+            assert_that(self.exchanges_after(RETEST - 1), empty())
+            assert_that(self.exchanges_after(1), equal_to(list("bcde")))
+
+    def test_unreachable_peer_is_tested_on_its_return(self):
+        self.become_ready()
+        self.quorum_tracker.missed("b", self.clock.seconds())
+        assert_that(self.exchanges_after(RETEST), equal_to(list("cde")))
+        self.quorum_tracker.acked("b", self.clock.seconds())
+        assert_that(self.exchanges_after(INTERVAL), equal_to(["b"]))
+
+    def test_large_cluster_tests_only_one_peer_per_period(self):
+        self.anti_entropy = self.build(roster(servers=LargeClusterTests.servers))
+        self.become_ready()
+        self.hear("b")
+        assert_that(self.exchanges_after(0), empty())
+        assert_that(self.exchanges_after(RETEST), has_length(1))
 
 
 class ReleasedConstructorTests(AntiEntropyTestCase):

@@ -141,7 +141,7 @@ class ServiceTestCase(ClockTestCase):
     def stop_all(self) -> None:
         for member in list(self.running):
             self.stop(member)
-        self.clock.advance(30)  # deliver the packets in flight, and their replies
+        self.clock.pump([30, 1])  # deliver the packets in flight, and their replies
 
     def isolate(self, *ids: str) -> None:
         """Drop all traffic to and from these members."""
