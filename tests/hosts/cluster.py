@@ -106,7 +106,11 @@ class ClusterCase(SynchronousTestCase):
         """Wait until `flip health` reports no problem on any host."""
         for host in self.hosts:
             try:
-                wait_until(lambda host=host: host.attempt("flip health").returncode == 0, "health")
+                wait_until(
+                    lambda host=host: host.attempt("flip health").returncode == 0,
+                    "health",
+                    interval=0.5,  # each poll starts an interpreter
+                )
             except AssertionError:
                 self.fail(f"{host} is not healthy:\n{host.attempt('flip status').stdout}")
 
