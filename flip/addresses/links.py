@@ -130,6 +130,7 @@ class _HostSettings:
         events: ConditionLog,
         alarm: ReportAlarm,
         subnets: HostSubnets | None,
+        owns: Callable[[Address], bool],
     ) -> None:
         self._kernel = kernel
         self._systems = systems
@@ -138,7 +139,7 @@ class _HostSettings:
         self._events = events
         self._alarm = alarm
         self._subnets = subnets
-        self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else ())
+        self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else (), owns)
         self.obstacles: dict[str, str] = {}
         self._flaws: dict[str, str] = {}  # the flaw of each system that has an alarm
         # Two caches by system, which `check` fills and `switch` invalidates.
@@ -228,6 +229,7 @@ class LinkMonitor:
         the outage no longer count.
     :param alarm: raises and clears the alarms about a bridge or bond port, and a host setting.
     :param subnets: without it, a missing route never makes this node ineligible.
+    :param owns: returns whether this node has acquired a VIP, even if the kernel lacks it now.
     """
 
     def __init__(
@@ -241,6 +243,7 @@ class LinkMonitor:
         events: ConditionLog,
         alarm: ReportAlarm,
         subnets: HostSubnets | None = None,
+        owns: Callable[[Address], bool] = lambda address: False,
     ) -> None:
         self._alarm = alarm
         self._systems = systems
@@ -260,6 +263,7 @@ class LinkMonitor:
             events=events,
             alarm=alarm,
             subnets=subnets,
+            owns=owns,
         )
         self._timers = Timers(clock)
         self._evaluated = False  # `evaluate` has run

@@ -11,7 +11,7 @@ raises an alarm. `flip.addresses.links` applies both.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
@@ -85,12 +85,20 @@ class ReplyRoutes:
     A node that has the VIPs gets a grace period, so that a DHCP renewal moves nothing.
 
     :param subnets: a live view of the subnets in which hosts have addresses of their own.
+    :param owns: returns whether this node has acquired a VIP, even if the kernel lacks it now.
     """
 
-    def __init__(self, clock: IReactorTime, kernel: Kernel, subnets: Collection[Network]) -> None:
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        subnets: Collection[Network],
+        owns: Callable[[Address], bool],
+    ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._subnets = subnets
+        self._owns = owns
         self._missing_since: dict[str, float] = {}  # by system
         self._flawed_since: dict[str, float] = {}  # by system
 
@@ -101,7 +109,7 @@ class ReplyRoutes:
     def obstacle(self, system: System, needs: Iterable[RouteNeed], *, excluded: bool) -> str | None:
         """Return why this node could not reply for a system's VIPs, or None.
 
-        A missing route is an obstacle at once, unless this node has the VIPs and is not excluded.
+        A missing route is an obstacle at once, unless this node owns the VIPs and is not excluded.
         It then must be missing for `GRACE`, or for as long as a link check lets the interface be
         down (`fall_after`). Each call updates the system's one clock, which runs while any of its
         needs is unmet.
@@ -120,7 +128,9 @@ class ReplyRoutes:
             began = now if since is None else since
             self._missing_since[system.name] = began
             overdue = now - began >= max(GRACE, system.fall_after(need.interface))
-            if excluded or overdue or not self._holds(need):
+            # A network manager that reconfigures the interface removes the VIPs with the route.
+            is_owner = self._holds(need) or any(map(self._owns, need.addresses))
+            if excluded or overdue or not is_owner:
                 return _describe(need)
         return None
 

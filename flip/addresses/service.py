@@ -151,6 +151,7 @@ class AddressService:
             events=events,
             alarm=alarm,
             subnets=subnets,
+            owns=lambda address: managed.owner(address) is not None,
         )
 
         # Other hosts that have, or probe, the same VIPs.

@@ -134,6 +134,25 @@ class ReplyRouteTests(PeerProbeCase):
             self.unrouted = set()
             self.assert_stays("n0", 2)
 
+    def test_brief_loss_of_the_route_together_with_the_vip_moves_nothing(self):
+        """NetworkManager removes both, and a poll can come before the VIP is restored."""
+        polls = {}
+
+        def watch_settings(kernel, changed):
+            polls[kernel._machine.id] = changed
+
+        self.patch(SimulatedKernel, "watch_settings", watch_settings)
+        world = self.begin(described([VIP]), prepare=address_peer)
+        for _ in range(2):  # the second time, the VIP is restored only after a pause
+            self.unrouted = {4}
+            world["n0"].stack.remove(Address("eth0", VIP, 32))
+            world.run(0.05)
+            polls["n0"]()
+            self.unrouted = set()
+            world.run(0.5)
+            self.assert_stays("n0", 2)
+            polls["n0"]()
+
     def test_tolerated_loss_of_carrier_is_no_recovery(self):
         description = described([VIP])
         description["cluster"]["system"]["ip"]["check"] = {"link": "eth0", "fall_after": 5000}

@@ -78,6 +78,10 @@ REAL_FAILOVERS = (
 RULE_TESTS = (
     "tests.cluster.test_large_changes.LargeChangeTests.test_claims_stay_known_during_a_rename",
     (
+        "tests.cluster.test_reply_routes.ReplyRouteTests"
+        ".test_brief_loss_of_the_route_together_with_the_vip_moves_nothing"
+    ),
+    (
         "tests.reconfiguration.test_broken_installation.BrokenInstallationTests"
         ".test_interrupted_switch_is_undone_and_not_repeated"
     ),
