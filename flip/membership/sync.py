@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
-from twisted.internet.error import ConnectError
+from twisted.internet.error import ConnectError, TimeoutError
 from twisted.internet.interfaces import IAddress, IReactorTCP, IReactorTime, ITCPTransport
 from twisted.internet.protocol import ClientCreator, Factory, connectionDone
 from twisted.internet.task import deferLater
@@ -343,6 +343,8 @@ def _describe(failure: Failure) -> str:
     error = failure.value
     if isinstance(error, SyncFailed):
         return error.details
+    if isinstance(error, TimeoutError):
+        return "The connection attempt timed out"
     if isinstance(error, ConnectError) and any(isinstance(part, Failure) for part in error.args):
         # After a firewall's ICMP error, Twisted can report that the connection "closed cleanly".
         return "The connection attempt was rejected"

@@ -17,7 +17,12 @@ from hamcrest import (
     less_than_or_equal_to,
 )
 from twisted.internet.address import IPv4Address
-from twisted.internet.error import ConnectError, ConnectionDone, ConnectionRefusedError
+from twisted.internet.error import (
+    ConnectError,
+    ConnectionDone,
+    ConnectionRefusedError,
+    TimeoutError,
+)
 from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import LogLevel, capturedLogs
 from twisted.python.failure import Failure
@@ -249,6 +254,11 @@ class FailureTests(SyncTestCase):
         self.a.sync.begin("b")
         self.a.refused(ConnectError(string=Failure(ConnectionDone())))
         assert_that(self.a.sync.errors["b"], equal_to("The connection attempt was rejected"))
+
+    def test_connection_that_a_firewall_drops_is_described_plainly(self) -> None:
+        self.a.sync.begin("b")
+        self.a.refused(TimeoutError())
+        assert_that(self.a.sync.errors["b"], equal_to("The connection attempt timed out"))
 
     def test_request_to_an_unknown_node_fails(self) -> None:
         """A node that has just joined may contact this one before this one knows its address."""
