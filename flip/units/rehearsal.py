@@ -17,7 +17,7 @@ from flip.errors import NoExitStatus
 from flip.hooks.units import Unit
 from flip.subprocesses import run_command
 from flip.units import clone
-from flip.units.systemd import Systemd
+from flip.units.systemd import Systemd, former_user_id
 
 PROGRAM = ("-P", "-m", "flip.service_check")
 CHECK_LIMIT = 60.0  # seconds for a health check, whatever its timeout
@@ -68,7 +68,7 @@ def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:
         return _unable(user, f"{unit} is {service['LoadState'].replace('-', ' ')}")
     if service["NeedDaemonReload"] == "yes":
         return _unable(user, f"{unit} has changed on disk; run 'systemctl daemon-reload'")
-    if _runs_as_different_user(service["MainPID"], user):
+    if former_user_id(service) is not None:
         # systemd would give the service's directories to the clone's user, and lock the node out.
         return _unable(
             user, f"{unit} still runs as its former user; run 'systemctl restart {unit}'"
@@ -100,16 +100,6 @@ def own_user() -> str:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return str(os.geteuid())
-
-
-def _runs_as_different_user(pid: str, user: str) -> bool:
-    """Return whether a process exists, and does not belong to a user, given by name or ID."""
-    try:
-        status = Path("/proc", pid, "status").read_text(errors="replace")
-        user_id = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
-    except (OSError, KeyError):
-        return False  # the service is stopped, or systemd will report the unknown user
-    return f"\nUid:\t{user_id}\t" not in status
 
 
 def _interpreter(service: Unit) -> str:

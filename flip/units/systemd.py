@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import pwd
 from collections.abc import Collection, Iterable
+from pathlib import Path
 from typing import NamedTuple
 
 from flip.errors import NoExitStatus, SystemdUnavailable
@@ -17,6 +19,7 @@ _BUS_NAME, _OBJECT_PATH = MANAGER
 # What `busctl call` takes before the method, its D-Bus signature and its arguments.
 _CALLEE = (_BUS_NAME, _OBJECT_PATH, f"{_BUS_NAME}.Manager")
 DENIED = ("access denied", "permission denied", "interactive authentication", "polkit")
+PROCESSES = Path("/proc")
 
 
 class Systemd(NamedTuple):
@@ -111,3 +114,18 @@ class Systemd(NamedTuple):
         except NoExitStatus as error:
             raise SystemdUnavailable(error.details) from error
         return result.returncode, result.stdout, result.stderr
+
+
+def former_user_id(service: Unit) -> int | None:
+    """Return the user ID of a running service whose `User=` has changed since its start.
+
+    :param service: has the properties `User` and `MainPID`.
+    """
+    user = service["User"] or "root"
+    try:
+        status = (PROCESSES / service["MainPID"] / "status").read_text(errors="replace")
+        configured_id = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
+    except (OSError, KeyError):
+        return None  # the service is stopped, or systemd will report the unknown user
+    running_id = int(status.partition("\nUid:")[2].split()[0])
+    return None if running_id == configured_id else running_id

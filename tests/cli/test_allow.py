@@ -13,7 +13,7 @@ from flip.cli import committed
 from flip.cli.installation import allow, init, private_files
 from flip.config import load, paths
 from flip.hooks import units
-from flip.units import permissions
+from flip.units import permissions, systemd
 from tests import manual
 from tests.required import require
 from tests.units.case import UnitsCase
@@ -94,6 +94,27 @@ class AllowTests(UnitsCase):
         self.patch(committed, "local_configs", lambda path, file: [revision])
         self.allow()
         assert_that(self.allowed(), equal_to(["a.service"]))
+
+    def test_running_node_keeps_its_permissions_after_a_change_of_user(self):
+        self.allow("a.service")
+        before = self.files()
+        self.run_service_as(user_id=999)
+        self.systemd.install("flip.service", User="root", MainPID=7)
+        self.allow("b.service", status=1)
+        assert_that(self.err.getvalue(), contains_string("systemctl restart flip"))
+        assert_that(self.files(), equal_to(before))
+
+    def test_node_that_still_runs_as_root_needs_no_permissions(self):
+        self.run_service_as(user_id=0)
+        self.systemd.install("flip.service", User="nobody", MainPID=7)
+        self.allow("a.service")
+        assert_that(self.allowed(), equal_to(["a.service"]))
+
+    def run_service_as(self, user_id):
+        processes = Path(self.mktemp())
+        (processes / "7").mkdir(parents=True)
+        (processes / "7/status").write_text(f"Name:\ttwistd\nUid:\t{user_id}\t{user_id}\n")
+        self.patch(systemd, "PROCESSES", processes)
 
     def test_unit_stays_allowed_while_it_runs(self):
         self.allow("a.service", "w@.service")

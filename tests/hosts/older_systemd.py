@@ -200,6 +200,7 @@ class UnitTests(OlderCase):
         host.run("\n".join(change_user))
         if start:
             assert_that(host.run("flip check 2>&1"), contains_string("former user"))
+            assert_that(host.attempt("flip allow").stdout, contains_string("former user"))
             assert_that(host.run(f"stat -c %U /var/lib/flip/{host}"), equal_to("flip"))
         host.run(restart)
         return host.run(command)

@@ -193,6 +193,7 @@ def allow(
     from flip.units.systemd import Systemd
 
     systemd = Systemd().as_service()
+    _refuse_former_user(systemd)
     user = systemd.user or ACCOUNT
     try:
         before = permissions.read(ROOT)
@@ -223,6 +224,18 @@ def allow(
     if problems:
         raise NotAllowed("; ".join(problems) + ".")
     return after
+
+
+def _refuse_former_user(systemd: Systemd) -> None:
+    """Raise `NotAllowed` if the permissions would pass from a running node to a different user."""
+    from flip.units.systemd import former_user_id
+
+    (service,) = systemd.show(["flip.service"], "User,MainPID").values()
+    if former_user_id(service) not in (None, 0):  # root needs no permissions
+        raise NotAllowed(
+            "flip.service still runs as its former user, who could then no longer stop its units."
+            " Run 'systemctl restart flip', and repeat this command."
+        )
 
 
 def _retained(
