@@ -139,7 +139,7 @@ class PipTests(FirewalldCase):
             for command in (*HARMLESS, *RECONFIGURING):
                 self.disturb(role, host, command)
         self.assert_vip_is_in_no_profile(owner)
-        self.reboot(*self.holders(VIP))
+        self.reboot(owner)
         (owner,) = self.holders(VIP)
         pings = Pings(self.network, [VIP])
         owner.cut_power()
@@ -179,6 +179,7 @@ class PipTests(FirewalldCase):
             owner.run(command)
             assert_that(VIP in owner.addresses(), equal_to(False), command)
         owner.run("flip undrain")
+        wait_until(lambda: self.holders(VIP) == [owner], "the VIP has returned")
         self.wait_until_healthy()
 
     def reboot(self, owner):
