@@ -263,7 +263,10 @@ class RestartCase(ReleaseTestCase):
 
         def stable():
             seen, placement = self.nodes.observe(), self.placement()
-            return not placement["flip2"] and all(seen.held(id) == placement[id] for id in IDS)
+            if placement["flip2"] or any(seen.held(id) != placement[id] for id in IDS):
+                return False
+            wanted = {id: set(seen.statuses[id]["systems"]["ip"]["wanted"]) for id in IDS}
+            return wanted == placement  # a new data point can cause the handover of another
 
         def known():  # a node runs `down` once for a new data point that it does not own
             ran = {(run.node, run.datum) for run in self.nodes.runs()}
@@ -271,7 +274,7 @@ class RestartCase(ReleaseTestCase):
 
         self.await_agreement(*self.data)
         self.nodes.wait(known, 10, "every node has run a hook for every data point")
-        self.nodes.wait(stable, 10, "the drained node serves nothing")
+        self.nodes.wait(stable, 10, "all handovers are complete")
         self.await_agreement(*self.data)
 
     def drain(self, *, old):
