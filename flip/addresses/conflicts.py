@@ -344,6 +344,8 @@ class ConflictDetector:
             or not self._wanted.pending(system, datum)
         ):
             return None
+        if self._held.holds(point):
+            return None  # its release was called off in time, so there is nothing to add
         if point in self.answered:
             address, mac = self.answered[point]
             return f"{mac} answers for {address.ip} (on_conflict: wait)"

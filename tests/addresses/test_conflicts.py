@@ -164,6 +164,12 @@ class WaitTests(ConflictsCase):
         """Return the reason why the address must not be acquired, or an empty string."""
         return self.conflicts.obstacle("ip", "10.0.0.1") or ""
 
+    def test_address_whose_release_was_called_off_is_not_blocked(self) -> None:
+        """It is still on its interface, and a probe of such an address permits no acquisition."""
+        self.held.add("10.0.0.1")
+        self.wanted.add("10.0.0.1")
+        assert_that(self.obstacle(), equal_to(""))
+
     def test_failover_is_not_delayed_if_the_probe_ends_before_the_quorum(self) -> None:
         self.suspect()
         self.clock.advance(0.2)
