@@ -144,6 +144,11 @@ class Holding:
         return self.phase
 
     @property
+    def has_idle_claim(self) -> bool:
+        """True if nothing has started under the claim, so it can be withdrawn without `down`."""
+        return self.phase is Phase.TAKING and not self.started
+
+    @property
     def failed_event(self) -> str | None:
         """The event of the hook that `error` describes; each phase has only one."""
         if self.error is None:

@@ -10,8 +10,8 @@ from __future__ import annotations
 import enum
 from typing import NamedTuple
 
+from flip.config import System
 from flip.reconciler.holding import Holding
-from flip.wire.claims import Phase
 
 
 class PointChange(NamedTuple):
@@ -19,7 +19,7 @@ class PointChange(NamedTuple):
 
     :ivar configured: the data point is still configured.
     :ivar carries_over: it is configured, and a resource acquired before the change can stay.
-    :ivar reverted: it is configured, and `Holding.outdated` matches the new configuration.
+    :ivar reverted: `Holding.outdated` matches the new configuration, and that resource can stay.
     :ivar same_hooks: its hooks run the same commands, with the same kernel lease.
     """
 
@@ -43,13 +43,22 @@ class ChangeEffect(enum.Enum):
     RECORD = enum.auto()  # only its record changes, so that its routes are found after a crash
 
 
+def ended_by_barrier(system: System) -> frozenset[str]:
+    """Return the data points whose existing claims must end, even if their settings are the same.
+
+    With a watchdog device, voters renew a claim behind a lease barrier until it is released, and
+    the barrier stays for as long as they do (E13). Without one, the lease simply expires.
+    """
+    return frozenset() if system.fence is None else system.fenced
+
+
 def classify(holding: Holding, change: PointChange) -> ChangeEffect:
     """Return the effect of a change on a holding, without changing anything."""
     if holding.phase is None:
         return _classify_unclaimed(holding, change)
     if holding.outdated is not None:
         return ChangeEffect.REINSTATE if change.reverted else ChangeEffect.NONE
-    if holding.phase is Phase.TAKING and not holding.started:
+    if holding.has_idle_claim:
         return ChangeEffect.NONE  # no hook has run yet
     if not change.carries_over:
         return ChangeEffect.OUTDATE_CLAIM

@@ -36,7 +36,7 @@ from flip.reconciler.acquisitions import Acquisition, as_json, carries_over, rec
 from flip.reconciler.holding import Holding as Holding
 from flip.reconciler.holding import ServiceRepair as ServiceRepair
 from flip.reconciler.local_ownership import LocalOwnership
-from flip.reconciler.point_changes import ChangeEffect, PointChange, classify
+from flip.reconciler.point_changes import ChangeEffect, PointChange, classify, ended_by_barrier
 from flip.reconciler.replacements import Replacements
 from flip.wire.claims import Phase, Phases
 
@@ -242,11 +242,12 @@ class ResourceTable:
         outdated = holding.outdated
         configured = datum in self.system.points
         members, config = self.present(datum)
-        alike = configured and self._is_alike(datum, record.down, record.members, record.config)
+        may_stay = configured and datum not in ended_by_barrier(self.system)
+        alike = may_stay and self._is_alike(datum, record.down, record.members, record.config)
         change = PointChange(
             configured=configured,
             carries_over=alike,
-            reverted=configured and outdated is not None and self._matches_active(outdated),
+            reverted=may_stay and outdated is not None and self._matches_active(outdated),
             same_hooks=same_hooks,
             same_members=members == record.members,
             same_config=config == record.config,

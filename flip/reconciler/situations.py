@@ -259,7 +259,7 @@ class Situations:
 
 def _is_idle(holding: Holding) -> bool:
     """Return whether a data point has no claim, or only one under which nothing has started."""
-    return holding.phase is None or (holding.phase is Phase.TAKING and not holding.started)
+    return holding.phase is None or holding.has_idle_claim
 
 
 def checks_conflicts(system: System) -> bool:

@@ -54,6 +54,7 @@ from flip.reconciler.hook_queue import (
     stuck_after,
 )
 from flip.reconciler.placement import SystemPlacement
+from flip.reconciler.point_changes import ended_by_barrier
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.release_pacing import ReleasePacing
@@ -166,6 +167,7 @@ class SystemReconciler:
             down_is_back = hooks["down"].runnable and not self.hooks["down"].runnable
             self._configure(system)
             self._resource_table.switch(system, hooks, leaving=leaving)
+            self._withdraw_idle_claims(ended_by_barrier(system))
             if down_is_back and not (leaving or self.ending or system.exclusive):
                 self._postpone_releases()
             self._verifier.switch()
@@ -174,6 +176,13 @@ class SystemReconciler:
                 self.announce(self.claims())  # peers held these too, and may have released (R6)
         self.placement.switch(config)
         self.mark_all()
+
+    def _withdraw_idle_claims(self, data: Iterable[str]) -> None:
+        """Drop those claims on `data` under which nothing has started, with their grants."""
+        for datum in sorted(data):
+            holding = self.holdings.get(datum)
+            if holding is not None and holding.has_idle_claim:
+                self._drop(datum, holding)
 
     def _postpone_releases(self) -> None:
         """Delay the releases that a missing `down` program has caused, now that it is back.
