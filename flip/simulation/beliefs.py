@@ -55,6 +55,11 @@ class Beliefs:
     # Its view of the membership.
 
     @property
+    def gossips(self) -> bool:
+        """False once the node has stopped its membership service."""
+        return bool(self._parts.membership.running)
+
+    @property
     def has_quorum(self) -> bool:
         return self._parts.membership.has_quorum
 

@@ -174,6 +174,11 @@ class Machine:
         """True if the daemon has announced its departure but is still running."""
         return self.leaving and self.node is not None and self.state(self.id) is State.LEFT
 
+    @property
+    def is_exiting(self) -> bool:
+        """True if the daemon has stopped all its work, and only waits for its last disk write."""
+        return self.leaving and self.node is not None and not self.beliefs.gossips
+
     def exclusive(self, system: str) -> bool:
         """Return whether a system is exclusive in this machine's configuration."""
         systems = self.config.systems

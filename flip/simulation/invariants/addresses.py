@@ -253,7 +253,7 @@ class AddressRestored(Invariant):
     def _verify(self, machine: Machine, point: Point, gone: float, since: float) -> bool:
         if self._gone.get((machine.id, point)) != gone:
             return False  # the address came back in the meantime
-        if not holds(machine, point):
+        if not holds(machine, point) or machine.is_exiting:
             return False
         name, datum = point
         hindered_until = max(

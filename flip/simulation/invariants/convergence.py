@@ -20,6 +20,8 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.world import Violation, World
 from flip.wire.claims import Phase
 
+_DIGESTS_DIFFER = "the membership digests differ"
+
 
 class Convergence:
     """The conditions that must hold once all processes run and no fault is active.
@@ -44,6 +46,10 @@ class Convergence:
         """Return whether all conditions hold; stop early, because this runs after every step."""
         return next(self.missing(), None) is None
 
+    def lacks_only_gossip(self) -> bool:
+        """Return whether all conditions hold, except that the membership digests differ."""
+        return list(self.missing()) == [_DIGESTS_DIFFER]
+
     def missing(self) -> Iterator[str]:
         """Describe each unmet condition, checking the cheapest first."""
         machines = self._world.machines
@@ -51,7 +57,7 @@ class Convergence:
         stopped = [id for id in base.servers if machines[id].node is None]
         digests = {machines[id].beliefs.digest for id in base.servers if id not in stopped}
         if len(digests) > 1:
-            yield "the membership digests differ"
+            yield _DIGESTS_DIFFER
         if self._world.changing:
             yield "the last configuration change is not active on all nodes"
         yield from (f"{id} is not running" for id in stopped)

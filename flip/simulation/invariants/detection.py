@@ -129,10 +129,9 @@ class FalseDown(Invariant):
 
     def _must_know(self, observer: str, member: str) -> bool:
         """Return whether `observer` is in a position to know that `member` is alive."""
-        machines = self.world.machines
+        pair = self.world[observer], self.world[member]
         return (
-            machines[observer].running
-            and machines[member].running
+            all(machine.running and not machine.is_exiting for machine in pair)
             and self.truth.mutual(observer, member)
             and self._reaches_quorum(member)
         )

@@ -26,6 +26,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.roles import ServiceRole, role_report
 
@@ -37,9 +38,9 @@ _DRIFT_MARGIN = 1.1  # a node measures `OVERLAP` by its own clock, which may run
 class _History:
     """What is true of one system; all collections hold machine IDs.
 
-    `owner`, `learning_since`, `settled` and `overlap_since` describe one term, and `replace_owner`
-    resets them. `barred`, `established` and `replaced` say whose data may be stale, and `forgive`
-    resets them.
+    `owner`, `learning_since`, `settled`, `overlap_since` and `successors` describe one term, and
+    `replace_owner` resets them. `barred`, `established` and `replaced` say whose data may be stale,
+    and `forgive` resets them.
 
     :ivar passed_at: when each role check could last pass.
     :ivar owner: the machine that acquired last, while its role check has certainly passed since.
@@ -52,6 +53,7 @@ class _History:
     :ivar known_since: since when a majority has named each serving machine as the latest owner.
     :ivar established: the machines that were so named for long enough, and not demoted since.
     :ivar replaced: those of `established` after which a different machine has served.
+    :ivar successors: the machines that claimed while they saw `owner` as absent, and still wait.
     """
 
     settings: System
@@ -66,6 +68,7 @@ class _History:
     known_since: dict[str, float] = field(default_factory=dict)
     established: set[str] = field(default_factory=set)
     replaced: set[str] = field(default_factory=set)
+    successors: set[str] = field(default_factory=set)
 
     def forgive(self, id: str) -> None:
         """Forget that a machine's data may be stale."""
@@ -79,6 +82,7 @@ class _History:
         self.learning_since = now
         self.settled = False
         self.overlap_since.clear()
+        self.successors.clear()
 
 
 class FollowsPrimary(Invariant):
@@ -127,13 +131,15 @@ class FollowsPrimary(Invariant):
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         """Allow a primary that sees the owner fail to begin a term, ahead of its first hook."""
-        if after.present:
-            return
-        for history in self._histories.values():
+        for name, history in self._histories.items():
             since_passed = self.world.now - history.passed_at.get(machine.id, -math.inf)
-            if member == history.owner and since_passed < self._notice_time(history, machine):
+            if member != history.owner or since_passed >= self._notice_time(history, machine):
+                continue
+            if not after.present:
                 history.learning_since = self.world.now
                 history.settled = False
+            elif not before.present and _is_taking(machine, name):
+                history.successors.add(machine.id)
 
     def stepped(self, now: float) -> None:
         """Sample the roles periodically."""
@@ -197,6 +203,10 @@ class FollowsPrimary(Invariant):
         now = self.world.now
         owner = self.world[owner_id]
         if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.working):
+            history.learning_since = now
+        name = history.settings.name
+        history.successors = {id for id in history.successors if _is_taking(self.world[id], name)}
+        if history.successors:  # a term begins with the claim, however long its lease takes
             history.learning_since = now
         history.settled |= now - history.learning_since > self.truth.settling
         together = [id for id in servers if self._in_touch(id, owner_id)]
@@ -369,6 +379,13 @@ def _is_acquisition(machine: Machine, call: HookCall) -> bool:
     if call.event != "alive" or point in machine.served:
         return False
     return begins(machine, call) and machine.beliefs.claim(point) is not None
+
+
+def _is_taking(machine: Machine, system: str) -> bool:
+    """Return whether a machine has a node that claims to be acquiring a part of a system."""
+    if machine.node is None:
+        return False
+    return Phase.TAKING in machine.beliefs.claims.get(system, {}).values()
 
 
 def _primaries_known_to(machine: Machine, system: str) -> Iterator[str]:

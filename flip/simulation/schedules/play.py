@@ -158,6 +158,8 @@ def _recover(world: World, invariants: Invariants, stops: StopLimit) -> Schedule
         """Return the recovery time, after running on to give the cluster a chance to diverge."""
         converged = _settle(world, convergence, ConvergenceLimit(world, invariants.truth))
         world.run(2 * world.base.gossip_interval)
+        if convergence.lacks_only_gossip():  # a record may be in flight, as when an alarm has ended
+            world.run(invariants.truth.round_trip)
         return converged - cleared
 
     recovery = converge_and_run_on()
