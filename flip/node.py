@@ -251,7 +251,12 @@ class Node(OrderedService):
                 switch=lambda: parts.hold_down.switch(self.config),
                 remembers={"voter hold-down": parts.hold_down}.copy,
             ),
-            Component("lease server", stop=parts.lease_server.stop, switch=self._switch_voter),
+            Component(
+                "lease server",
+                stop=parts.lease_server.stop,
+                switch=self._switch_voter,
+                remembers={"outgoing claims": parts.lease_server}.copy,
+            ),
             Component("lease voter", start=self._switch_voter),  # the hold-down may have resumed
             Component("hook processes", stop=self._kill_hooks),
             Component("voter poll", stop=self._voter_poll.stop),

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.exclusive.lease import Point
+from flip.exclusive.outgoing import OutgoingMemory
 from flip.exclusive.transport import LeaseTransport
 from flip.exclusive.voter import PendingGrant, Voter
 from flip.journal.grant_store import Grant
@@ -63,6 +64,14 @@ class LeaseServer:
     def stop(self) -> None:
         """Stop the timer that passes expired grants on to waiting claimants."""
         self._timers.stop()
+
+    def memory(self) -> OutgoingMemory:
+        """Return what the voter of the next run needs beside the stored grants."""
+        return self.voter.memory(self._clock.seconds())
+
+    def resume(self, memory: OutgoingMemory) -> None:
+        """Give the voter the memory of the previous run."""
+        self.voter.resume(memory, self._clock.seconds())
 
     def _requested(self, sender: str, request: GrantRequest) -> None:
         if self._ignores(sender, request):

@@ -3,7 +3,8 @@
 In a system with a watchdog device, the holder's host is reset if a lease ends before its release
 does. When a change of configuration ends a granted claim of such a system, the claim becomes
 *outgoing*: it is renewed until it is released or has expired once (E13 in
-docs/internals/leases.md). A voter forgets its outgoing claims when it restarts.
+docs/internals/leases.md). Only a graceful restart keeps the outgoing claims, because the stored
+grants do not show whether they have expired.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import NamedTuple
 from flip.exclusive.lease import Point
 from flip.exclusive.voted_systems import VotedSystems, is_grantable
 from flip.journal.grant_store import Grant
+from flip.process.memories import Memory
 from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
 
 
@@ -23,6 +25,21 @@ class _Outgoing(NamedTuple):
     node: str
     number: ClaimNumber
     voters: bytes
+
+
+class _SavedClaim(Memory, frozen=True):
+    """An outgoing claim whose grant cannot have expired before `promised_until`."""
+
+    point: Point
+    claim: _Outgoing
+    promised_until: float
+
+
+class OutgoingMemory(Memory, frozen=True):
+    """The state of `OutgoingClaims`."""
+
+    lasting = True
+    claims: tuple[_SavedClaim, ...] = ()
 
 
 class OutgoingClaims:
@@ -61,6 +78,17 @@ class OutgoingClaims:
         """Return the data points that have an outgoing claim."""
         self._drop_ended(now)
         return list(self._claims)
+
+    def memory(self, expiries: Mapping[Point, float]) -> OutgoingMemory:
+        """Return the claims to the data points in `expiries`, which says when their grants end."""
+        claims = (_SavedClaim(point, self._claims[point], end) for point, end in expiries.items())
+        return OutgoingMemory(tuple(claims))
+
+    def resume(self, memory: OutgoingMemory, now: float) -> None:
+        """Take over the claims that the previous run cannot have reported as expired."""
+        for saved in memory.claims:
+            if now < saved.promised_until:
+                self._claims[saved.point] = saved.claim
 
     def renewable_by(
         self, sender: str, request: GrantRequest | GrantRenewal, now: float

@@ -24,14 +24,14 @@ which does no network I/O: events and the time are arguments, and responses are 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 from flip.config import Config, System
 from flip.exclusive.claim_queue import ClaimQueue, RequestedClaim
 from flip.exclusive.lease import LeaseTerms, Point, claims_hash
-from flip.exclusive.outgoing import OutgoingClaims
+from flip.exclusive.outgoing import OutgoingClaims, OutgoingMemory
 from flip.exclusive.promises import Promises, promise_end
 from flip.exclusive.voted_systems import VotedSystems, is_grantable, voted_systems
 from flip.journal.grant_store import Grant
@@ -353,6 +353,27 @@ class Voter:
         Their systems have a watchdog device, which would reset the holder during a slow release.
         """
         return self._outgoing.points(now)
+
+    def memory(self, now: float) -> OutgoingMemory:
+        """Return the `outgoing` claims whose grants are on disk, for the next run."""
+        stored = (point for point in self.outgoing(now) if not self._ledger.is_awarded(point))
+        return self._outgoing.memory({point: self.expiry(point) for point in stored})
+
+    def resume(self, memory: OutgoingMemory, now: float) -> None:
+        """Keep renewing the `outgoing` claims of the previous run; `switch` must be called next."""
+        self._outgoing.resume(memory, now)
+
+    def keeps_former_grant(self, systems: Container[str], now: float) -> bool:
+        """Return whether a data point of `systems` that cannot be granted still has a promise.
+
+        Unlike `outgoing`, this includes what a previous run may have renewed just before it ended.
+        """
+        for point in self._ledger.grants():
+            system, _ = point
+            is_former = system in systems and not is_grantable(self._systems, point)
+            if is_former and not self._ledger.is_free(point, now):
+                return True
+        return False
 
     def prolonged(
         self, sender: str, request: GrantRequest | GrantRenewal, now: float

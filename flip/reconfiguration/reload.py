@@ -179,13 +179,16 @@ class Reload:
     def _has_released(self) -> bool:
         """Return whether this node holds and grants nothing under an earlier configuration."""
         parts = self._node.parts
-        revision = self._revision
-        lease = max((fence.lease for fence in revision.fences), default=0.0) if revision else 0.0
+        now = parts.clock.seconds()
+        fences = self._revision.fences if self._revision else ()
+        lease = max((fence.lease for fence in fences), default=0.0)
         # Without its journal a node does not know what it held before the start. It then has to
         # wait for as long as a voter keeps the grant of such a lease.
-        knows_leases = parts.journal.clean or parts.clock.seconds() - parts.started > kept(lease)
+        knows_leases = parts.journal.clean or now - parts.started > kept(lease)
         # As a voter, it renews these grants of an earlier configuration until they are released.
-        former_grants = parts.lease_server.voter.outgoing(parts.clock.seconds())
+        voter = parts.lease_server.voter
+        prolonged = {fence.system for fence in fences if fence.prolonged}
+        former_grants = voter.outgoing(now) or voter.keeps_former_grant(prolonged, now)
         return knows_leases and not former_grants and not parts.reconciler.holds_outdated
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:

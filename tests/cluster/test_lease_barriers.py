@@ -1,6 +1,6 @@
-"""No claim keeps the lease barrier of a fenced system up by renewing its grants forever (E13)."""
+"""The lease barrier of a fenced system lasts as long as the old lease, and no longer (E13)."""
 
-from hamcrest import assert_that, empty, has_entries
+from hamcrest import assert_that, empty, equal_to, has_entries
 
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import HOOK_TIME
@@ -58,3 +58,41 @@ class LeaseBarrierTests(FenceTestCase):
         self.heir.cannot_switch = False
         self.change(ONE, TWO)
         self.expect_service_without_barrier()
+
+
+class VoterRestartTests(FenceTestCase):
+    """Both of the owner's peers restart while it slowly releases a renamed system."""
+
+    def setUp(self):
+        self.start()
+        self.world.run(30)
+        self.slow(55)
+        file = system(**FENCED | {"order": [HEIR, OWNER]})
+        systems = file["cluster"]["system"]
+        systems["db"] = systems.pop("ip")
+        for id in (OWNER, HEIR):
+            file["servers"][id]["systems"] = ["db"]
+        assert_that(changes.apply(self.world, HEIR, file), has_entries(outcome="decided"))
+        self.world.agree(file)
+        self.world.run(2)
+
+    def restart_voters(self, fault):
+        for id, pause in (("flip2", 20), (HEIR, 2)):
+            self.restart(self.world[id], fault)
+            self.world.run(pause)
+
+    def restart(self, machine, fault):
+        previous_run = machine.node
+        self.inject(f"{fault} {machine.id}@T")
+        self.world.run_until(lambda: machine.node not in (None, previous_run), 10)
+
+    def test_barrier_outlasts_the_grants_of_a_previous_run(self):
+        self.restart_voters("restart")
+        self.inject(f"cut {OWNER}/flip1,flip2@T")
+        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        assert_that(self.resets.machines, equal_to([OWNER]))
+
+    def test_graceful_restarts_cause_no_reset(self):
+        self.restart_voters("upgrade")
+        self.world.run_until(lambda: self.heir.served, 4 * STOP)
+        assert_that(self.resets.machines, empty())

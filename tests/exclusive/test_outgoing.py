@@ -11,6 +11,7 @@ from tests.exclusive.voter_case import ONE, TWO, VOTERS, Disk
 
 LEASE = 12.0
 SERVERS = {"me": [], "flip1": ["ip"], "flip2": ["ip"]}
+REMOVED = config(system("www"), servers=dict.fromkeys(SERVERS, ()))
 
 
 class OutgoingTests(SynchronousTestCase):
@@ -18,14 +19,17 @@ class OutgoingTests(SynchronousTestCase):
 
     def start(self, fence="watchdog"):
         fenced = system(data="a", exclusive=True, lease=LEASE, voters=VOTERS, fence=fence)
-        disk = Disk()
+        self.disk = disk = Disk()
         self.voter = Voter(
             config(fenced, servers=SERVERS), disk, timeout=1, now=0, hold_down_until=0
         )
         awards = self.ask(0).awards
         disk.grant(awards)
         self.voter.settle(awards, 0)
-        self.voter.switch(config(system("www"), servers=dict.fromkeys(SERVERS, ())), 1, 0)
+        self.voter.switch(REMOVED, 1, 0)
+
+    def restart(self, now):
+        self.voter = Voter(REMOVED, self.disk, timeout=1, now=now, hold_down_until=0)
 
     def ask(self, now, sender="flip1", number=ONE, lease=LEASE, voters=VOTERS):
         points = (("a", number),)
@@ -43,6 +47,28 @@ class OutgoingTests(SynchronousTestCase):
         self.start()
         assert_that(self.ask(kept(LEASE)), none())
         assert_that(self.voter.outgoing(kept(LEASE)), empty())
+
+    def test_graceful_restart_keeps_the_claim(self):
+        self.start()
+        memory = self.voter.memory(1)
+        self.restart(2)
+        self.voter.resume(memory, 2)
+        assert_that(self.ask(3).granted, equal_to([("a", ONE)]))
+
+    def test_grant_that_expires_during_a_restart_is_not_revived(self):
+        self.start()
+        memory = self.voter.memory(1)
+        self.restart(kept(LEASE))
+        self.voter.resume(memory, kept(LEASE))
+        assert_that(self.ask(kept(LEASE)), none())
+
+    def test_forgotten_claim_keeps_its_grant_for_one_retention(self):
+        self.start()
+        self.restart(5)
+        end = 5 + kept(LEASE)
+        assert_that(self.ask(6), none())
+        keeps = [self.voter.keeps_former_grant({"ip"}, now) for now in (end - 0.1, end)]
+        assert_that(keeps, equal_to([True, False]))
 
     def test_nothing_else_is_granted(self):
         self.start()
