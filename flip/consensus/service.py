@@ -27,6 +27,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.alarms import Alarm
+from flip.config.build import layout
 from flip.consensus.acceptor import log_write_failure, new_request
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
@@ -176,7 +177,7 @@ class FenceWatch:
         return [
             fence
             for fence in expired
-            if not fence.prolonged or prolonging(fence) < majority(len(fence.voters))
+            if not fence.prolonged or prolonging(fence) < _smallest_quorum(fence, revision)
         ]
 
     def _renewable(self, fence: Fence, revision: Revision) -> bool:
@@ -196,6 +197,15 @@ class FenceWatch:
             for fence in fences
             if all(id in answers and answers[id].released >= fence.since for id in fence.owners)
         ]
+
+
+def _smallest_quorum(fence: Fence, revision: Revision) -> int:
+    """Return how few voters can prolong an old lease; its holder may follow a shorter list now."""
+    count = len(fence.voters)
+    system = layout(revision.cluster_settings()).systems.get(fence.system)
+    if system is not None and system.exclusive:
+        count = min(count, len(system.voters))
+    return majority(count)
 
 
 class ConsensusService:

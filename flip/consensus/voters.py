@@ -52,10 +52,12 @@ def blockers(
 def longer_leases(
     before: Config, after: Config, voter: Voter, now: float
 ) -> Iterator[ValidationIssue]:
-    """Yield a voter's reasons why a change must wait for a lease that has since been lowered.
+    """Yield a voter's reasons why a change must wait for a lease that outlasts the configured one.
 
-    A fence and a change of voters wait only for the lease of `before` (E14).
+    A fence and a change of voters wait only for the lease of `before` (E14). An earlier one may be
+    longer, or may still be renewed for a watchdog device that `before` no longer has (E13).
     """
+    prolonged = {name for name, _ in voter.outgoing(now)}
     for name, former in before.systems.items():
         wait = voter.longer_lease_left(former, now) if former.exclusive else 0.0
         if wait > 0 and _ends_grants(former, after.systems.get(name)):
@@ -63,6 +65,13 @@ def longer_leases(
                 ("cluster", "system", name),
                 f"a node may still hold the earlier, longer lease of {name}, so its voters and"
                 f" resources cannot change yet; try again in {math.ceil(wait)} s",
+            )
+        outlives_device = former.exclusive and former.fence is None and name in prolonged
+        if outlives_device and _ends_grants(former, after.systems.get(name)):
+            yield ValidationIssue(
+                ("cluster", "system", name),
+                f"a node is still releasing {name} after the removal of its fence, so its voters"
+                " and resources cannot change yet; try again when that stop has ended",
             )
 
 

@@ -1,6 +1,8 @@
 """The lease barrier of a fenced system lasts as long as the old lease, and no longer (E13)."""
 
-from hamcrest import assert_that, empty, equal_to, has_entries
+import copy
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import HOOK_TIME
@@ -13,6 +15,15 @@ POINT = "ip", "web"
 
 def with_members(*members):
     return system(**FENCED | {"data": [{"id": "web", "members": list(members)}]})
+
+
+def renamed(file):
+    file = copy.deepcopy(file)
+    systems = file["cluster"]["system"]
+    systems["db"] = systems.pop("ip") | {"order": [HEIR, OWNER]}
+    for id in (OWNER, HEIR):
+        file["servers"][id]["systems"] = ["db"]
+    return file
 
 
 class LeaseBarrierTests(FenceTestCase):
@@ -60,26 +71,26 @@ class LeaseBarrierTests(FenceTestCase):
         self.expect_service_without_barrier()
 
 
-class VoterRestartTests(FenceTestCase):
-    """Both of the owner's peers restart while it slowly releases a renamed system."""
+class SlowStopTests(FenceTestCase):
+    """A change moves the resource to a new data point, and its owner stops slowly."""
 
-    def setUp(self):
-        self.start()
+    def start_with_slow_stop(self, file):
+        self.start(file)
         self.world.run(30)
         self.slow(55)
-        file = system(**FENCED | {"order": [HEIR, OWNER]})
-        systems = file["cluster"]["system"]
-        systems["db"] = systems.pop("ip")
-        for id in (OWNER, HEIR):
-            file["servers"][id]["systems"] = ["db"]
+
+    def change(self, file):
         assert_that(changes.apply(self.world, HEIR, file), has_entries(outcome="decided"))
         self.world.agree(file)
         self.world.run(2)
 
     def restart_voters(self, fault):
-        for id, pause in (("flip2", 20), (HEIR, 2)):
-            self.restart(self.world[id], fault)
-            self.world.run(pause)
+        self.start_with_slow_stop(system(**FENCED))
+        self.change(renamed(system(**FENCED)))
+        self.restart(self.world["flip2"], fault)
+        self.world.run(20)
+        self.restart(self.heir, fault)
+        self.world.run(2)
 
     def restart(self, machine, fault):
         previous_run = machine.node
@@ -96,3 +107,30 @@ class VoterRestartTests(FenceTestCase):
         self.restart_voters("upgrade")
         self.world.run_until(lambda: self.heir.served, 4 * STOP)
         assert_that(self.resets.machines, empty())
+
+    def test_move_is_refused_until_the_claim_under_a_removed_fence_has_ended(self):
+        """The new barrier would not wait for the renewals, because the system has no fence now."""
+        self.start_with_slow_stop(system(**FENCED))
+        unfenced = system(**FENCED | {"lease": 12_000, "hook_timeout": 2000})
+        del unfenced["cluster"]["system"]["ip"]["fence"]
+        self.change(unfenced)
+        self.owner.hook_time = HOOK_TIME
+        refusal = changes.apply(self.world, HEIR, renamed(unfenced))
+        assert_that(str(refusal), contains_string("still releasing"))
+        self.world.run(60)
+        self.change(renamed(unfenced))
+
+    def test_barrier_outlasts_renewals_by_a_smaller_list_of_voters(self):
+        def with_voters(voters, **settings):
+            file = system(**FENCED | {"voters": voters} | settings)
+            file["servers"]["flip3"] = {"ip": "10.9.9.9", "port": 2200}
+            return file | {"quorum": 3}
+
+        remaining = [OWNER, HEIR, "flip2"]
+        self.start_with_slow_stop(with_voters([*remaining, "flip3"]))
+        self.change(with_voters(remaining, data=[{"id": "web", "members": [ONE]}]))
+        self.restart(self.world["flip2"], "restart")
+        self.world.run(25)
+        self.inject(f"cut {OWNER}/flip1,flip2,flip3@T")
+        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        assert_that(self.resets.machines, equal_to([OWNER]))
