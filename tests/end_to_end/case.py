@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.demo.records import overlaps
 from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.cluster import FAST, LOOPBACK, Cluster
+from tests.end_to_end.cluster import LOOPBACK, QUICK_GOSSIP, Cluster
 
 LONG_TIMEOUT = 60_000  # a `ping_timeout` in milliseconds that a busy machine never reaches
 
@@ -19,8 +19,8 @@ class DaemonTestCase(SynchronousTestCase):
     """Creates clusters, cleans them up, and fails if a node logs a traceback."""
 
     def cluster(self, host: str = LOOPBACK, **settings: Any) -> Cluster:
-        """Return the demo's cluster with short timers, not yet started."""
-        cluster = Cluster(host, **FAST | settings)
+        """Return the demo's cluster with frequent gossip, not yet started."""
+        cluster = Cluster(host, **QUICK_GOSSIP | settings)
         self.addCleanup(cluster.close)
         self.addCleanup(self._look_for_tracebacks, cluster)
         return cluster

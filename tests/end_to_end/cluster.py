@@ -25,7 +25,9 @@ from tests.ports import free_ports
 from tests.waiting import Condition, Description, wait_until
 
 LOOPBACK = "127.0.0.1"
-FAST = {"gossip_interval": 100, "ping_timeout": 300}  # milliseconds
+# Milliseconds. Frequent gossip shortens the tests. `ping_timeout` keeps the product's default,
+# because a busy machine can stall a node for longer than a shorter one.
+QUICK_GOSSIP = {"gossip_interval": 300}
 
 
 class Cluster:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from flip.demo.scenario import IDS, SYSTEM
-from tests.end_to_end.cluster import FAST, LOOPBACK, Cluster
+from tests.end_to_end.cluster import LOOPBACK, QUICK_GOSSIP, Cluster
 from tests.waiting import wait_until
 
 # Milliseconds. An isolated node releases this long before its lease ends, so the hook must not take
@@ -103,7 +103,7 @@ class ExclusiveCluster(Cluster):
     """Three nodes that all serve the data points a, b and c of an exclusive system."""
 
     def __init__(self, host: str = LOOPBACK, **settings: Any) -> None:
-        super().__init__(host, **FAST | settings)
+        super().__init__(host, **QUICK_GOSSIP | settings)
         self.log = self.root / "lines"
         for server in self.servers.values():
             server["systems"] = [SYSTEM]

@@ -13,15 +13,13 @@ from tests.end_to_end.prometheus import PROGRAM, Prometheus
 from tests.ports import free_ports
 from tests.required import require
 
-TOLERANT = {"gossip_interval": 300, "ping_timeout": 1500}  # milliseconds; safe on a busy machine
-
 
 class AlertTests(DaemonTestCase):
     """Three nodes, and an operator who sees only alerts."""
 
     def setUp(self) -> None:
         require(PROGRAM)
-        self.nodes = self.cluster(**TOLERANT)
+        self.nodes = self.cluster()
         self.ports = dict(zip(IDS, free_ports(LOOPBACK, len(IDS)), strict=True))
 
     def start_monitored(self, pending: str | None = None) -> Prometheus:

@@ -100,7 +100,7 @@ class ApplyTests(DaemonTestCase):
         printed = json.loads(cluster.flip("config", *options).stdout)
         assert_that(("key" in printed, printed["key_file"]), equal_to((False, str(key))))
         changed = cluster.root / "changed.json"
-        changed.write_text(json.dumps(printed | {"ping_timeout": 400}))
+        changed.write_text(json.dumps(printed | {"ping_timeout": 1600}))
         refused = cluster.flip("apply", *options, str(changed), "--yes")
         assert_that(refused.stderr, contains_string("flip key --show"))
         assert_that(cluster.flip("key", *options, "--save").returncode, equal_to(0))

@@ -140,7 +140,7 @@ class FailoverTests(DaemonTestCase):
 
     def test_stalled_node_is_replaced_and_regains_its_resources(self) -> None:
         """R6."""
-        cluster = self.start_cluster(ping_timeout=1500)
+        cluster = self.start_cluster()
         node = cluster.nodes["flip1"]
         node.send(signal.SIGHUP)  # must not end the process
         cluster.await_log("flip1", "flip.json: no changes")

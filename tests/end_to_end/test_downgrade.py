@@ -14,7 +14,7 @@ ADDED = "192.168.1.1"
 
 class DowngradeCase(ReleaseTestCase):
     def setUp(self):
-        cluster = self.cluster(ping_timeout=1500)
+        cluster = self.cluster()
         self.prepare(cluster)
         for id in IDS:
             self.start(id, old=False)

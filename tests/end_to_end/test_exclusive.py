@@ -166,7 +166,7 @@ class DaemonTests(ExclusiveTestCase):
     def test_guard_kills_a_running_alive_hook_and_runs_down(self) -> None:
         cluster = self.cluster
         datum = cluster.held_by("flip1")
-        cluster.delay("alive", "flip1", 0.2)
+        cluster.delay("alive", "flip1", 0.8 * HOOK_TIMEOUT / 1000)  # the time left for the kill
         cluster.nodes["flip1"].send(signal.SIGTERM)
         cluster.nodes["flip1"].wait(10)
         cluster.await_served(without="flip1")

@@ -29,7 +29,7 @@ class FenceTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         require("cc")
-        self.cluster = cluster = ExclusiveCluster(ping_timeout=1000)
+        self.cluster = cluster = ExclusiveCluster()
         self.addCleanup(cluster.close)
         cluster.system.update(
             type="failover", fence="watchdog", data=[DATUM], order=list(IDS), hook_timeout=60_000

@@ -25,7 +25,7 @@ class LateDeviceTests(ReleaseTestCase):
 
     def setUp(self):
         require("cc")
-        cluster = ExclusiveCluster(ping_timeout=1500)
+        cluster = ExclusiveCluster()
         self.addCleanup(cluster.close)
         cluster.system.update(type="failover", fence="watchdog", data=[DATA[0]])
         for id in IDS[1:]:

@@ -14,7 +14,6 @@ from tests.end_to_end.cluster import LOOPBACK
 from tests.ports import free_ports
 from tests.required import require
 
-TOLERANT = {"gossip_interval": 300, "ping_timeout": 1500}  # milliseconds; safe on a busy machine
 MARKUP = "<u>loud"  # a browser would underline this name if it were not escaped
 SHOWN = """document.getElementById("headline") && ({
   headline: document.getElementById("headline").textContent,
@@ -41,7 +40,7 @@ class BrowserTests(DaemonTestCase):
 
     def setUp(self) -> None:
         require(PROGRAM)
-        self.nodes = self.cluster(**TOLERANT)
+        self.nodes = self.cluster()
         self.nodes.system["data"].append(MARKUP)
         ports = free_ports(LOOPBACK, len(IDS))
         for id, port in zip(IDS, ports, strict=True):

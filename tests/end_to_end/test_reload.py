@@ -54,7 +54,7 @@ class ReloadTests(DaemonTestCase):
         cluster.nodes["flip1"].send(signal.SIGHUP)
         cluster.await_log("flip1", "reload failed")
         cluster.await_log("flip1", "ping_timeout: expected")
-        cluster.write(ping_timeout=350)
+        cluster.write(ping_timeout=1600)
         cluster.nodes["flip1"].send(signal.SIGHUP)
         cluster.await_log("flip1", "configuration changed: ping_timeout: changed")
         cluster.await_row(ALL_ACTIVE)

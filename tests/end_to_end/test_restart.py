@@ -23,8 +23,8 @@ if os.path.exists({trigger!r}) and {condition}:
 
 
 class RestartTests(DaemonTestCase):
-    def begin(self, condition="False", action="pass", ping_timeout=1500):
-        self.nodes = nodes = self.cluster(gossip_interval=300, ping_timeout=ping_timeout)
+    def begin(self, condition="False", action="pass", **settings):
+        self.nodes = nodes = self.cluster(**settings)
         self.trigger = nodes.root / "trigger"
         site = nodes.root / "site"
         site.mkdir()

@@ -33,7 +33,7 @@ class RoleTestCase(ReleaseTestCase):
     release = "f0a11edb"
 
     def configure(self, **system):
-        cluster = ExclusiveCluster(gossip_interval=300, ping_timeout=TIMEOUT)
+        cluster = ExclusiveCluster(ping_timeout=TIMEOUT)
         self.addCleanup(cluster.close)
         self.addCleanup(self._look_for_tracebacks, cluster)
         program = cluster.hook("role", ROLE_CHECK.format(directory=cluster.root))

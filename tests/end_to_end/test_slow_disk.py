@@ -49,7 +49,7 @@ class SlowDiskTests(SynchronousTestCase):
         library, self.slowness = directory.resolve() / "waits.so", directory.resolve() / "seconds"
         compiler = ["gcc", "-shared", "-fPIC", "-o", str(library), "-x", "c", "-"]
         subprocess.run(compiler, input=SLOW_FSYNC, text=True, check=True)
-        self.cluster = ExclusiveCluster()
+        self.cluster = ExclusiveCluster(gossip_interval=100, ping_timeout=300)
         self.addCleanup(self.cluster.close)
         slow = {"LD_PRELOAD": str(library), "SLOW_DISK": str(self.slowness)}
         self.patch(os, "environ", {**os.environ, **slow})

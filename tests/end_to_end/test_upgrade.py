@@ -51,7 +51,7 @@ class HandoverTests(ReleaseTestCase):
             assert_that(self.nodes.logged(id), not_(contains_string(TRACEBACK)))
 
     def test_each_release_takes_over_from_the_other_and_hands_back(self):
-        cluster = self.cluster(ping_timeout=1500)  # no false failover on a busy host
+        cluster = self.cluster()
         self.prepare(cluster)
         self.start_mixed(*IDS)
         cluster.await_row(ALL_ACTIVE)
@@ -99,7 +99,7 @@ class RollingUpgradeTests(ReleaseTestCase):
 
     def upgrade_from(self, release):
         self.release = release
-        cluster = self.cluster(ping_timeout=1500)  # no false failover on a busy host
+        cluster = self.cluster()
         self.prepare(cluster)
         for id in IDS:
             self.start(id, old=True)
@@ -152,11 +152,11 @@ class UpgradeTests(ReleaseTestCase):
                 added.append(f"192.168.1.{len(added) + 1}")
                 self.flip(target, "data", "add", "ip", added[-1], "--yes", old=old)
                 self.await_agreement(*added)
-        cluster.write(ping_timeout=400)
+        cluster.write(ping_timeout=1600)
         assert_that(self.flip("flip1", "reload"), contains_string("is behind the cluster"))
         self.await_agreement(*added)
         committed = json.loads(self.flip("flip2", "config"))
-        assert_that(committed["ping_timeout"], equal_to(400))
+        assert_that(committed["ping_timeout"], equal_to(1600))
         assert_that(committed["key"], not_(equal_to(first_key)))
         refused = cluster.flip("apply", "-c", str(self.path), "--id", "flip", "--yes", "--force")
         assert_that(refused.stderr, contains_string("revoked key"))
@@ -234,7 +234,7 @@ class RestartCase(ReleaseTestCase):
     """
 
     def setUp(self):
-        cluster = self.cluster(gossip_interval=300, ping_timeout=3000)  # no false failover
+        cluster = self.cluster(ping_timeout=3000)  # no false failover
         cluster.servers["flip2"]["systems"] = ["ip"]
         self.data = [*DATA, "192.168.0.3"]
         cluster.system["data"] = [*self.data]

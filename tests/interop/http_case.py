@@ -19,7 +19,7 @@ class HttpCase(DaemonTestCase):
     """The node "flip" listens at `address`; a proxy can listen at `proxy`."""
 
     def setUp(self):
-        self.nodes = self.cluster(gossip_interval=300, ping_timeout=1500)
+        self.nodes = self.cluster()
         self.root = self.nodes.root
         self.port, proxy_port = free_ports(LOOPBACK, 2)
         self.address, self.proxy = f"{LOOPBACK}:{self.port}", f"{LOOPBACK}:{proxy_port}"

@@ -10,7 +10,7 @@ from pathlib import Path
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.end_to_end.cluster import FAST
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import LanCluster
 from tests.network.namespaces import unavailable
 from tests.required import require
@@ -43,7 +43,7 @@ class BgpTests(SynchronousTestCase):
 
     def setUp(self):
         require("bird", "birdc", "vtysh", BGPD)
-        self.cluster = cluster = LanCluster(**FAST)
+        self.cluster = cluster = LanCluster(**QUICK_GOSSIP)
         self.addCleanup(cluster.close)
         cluster.lan.__enter__()
         self.start_router()

@@ -7,8 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.end_to_end.exclusive import format_measurements
-from tests.network.addresses import TOLERANT, AddressLan
+from tests.network.addresses import AddressLan
 from tests.network.namespaces import unavailable
 
 
@@ -19,7 +20,7 @@ class AddressTestCase(SynchronousTestCase):
 
     def cluster_with(self, **options: Any) -> AddressLan:
         """Return a started cluster that serves all VIPs, and is closed with the test."""
-        cluster = AddressLan(**TOLERANT | options)
+        cluster = AddressLan(**QUICK_GOSSIP | options)
         cluster.__enter__()
         self.addCleanup(cluster.close)
         return cluster

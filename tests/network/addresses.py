@@ -13,8 +13,6 @@ from typing import Any, NamedTuple
 from flip.demo.scenario import IDS
 from tests.network.cluster import NamespaceCluster
 
-# Timers that tolerate a busy machine, where a long stall would cost a node its quorum.
-TOLERANT: dict[str, Any] = {"gossip_interval": 300, "ping_timeout": 1200}  # milliseconds
 FOUR, SIX = ("10.77.0.101", "10.77.0.102"), ("fd77::101", "fd77::102")
 DATA = (*FOUR, *SIX)
 _EVENT = re.compile(r"^\[(\S+)\] (Deleted )?\d+: (\S+)\s+inet6? ([0-9a-f.:]+)/\d+ ")

@@ -9,7 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.network.addresses import TOLERANT, AddressLan
+from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.network.addresses import AddressLan
 from tests.network.namespaces import unavailable
 
 NODE = IDS[0]
@@ -22,7 +23,7 @@ class HostTestCase(SynchronousTestCase):
     skip = unavailable()
 
     def setUp(self):
-        self.cluster = cluster = AddressLan([VIP], quorum=1, **TOLERANT)
+        self.cluster = cluster = AddressLan([VIP], quorum=1, **QUICK_GOSSIP)
         self.addCleanup(cluster.close)
         cluster.lan.__enter__()
         for id in IDS[1:]:

@@ -5,8 +5,9 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.end_to_end.exclusive import ExclusiveCluster
-from tests.network.addresses import TOLERANT, AddressLan
+from tests.network.addresses import AddressLan
 from tests.network.cluster import NamespaceCluster
 from tests.network.namespaces import Host
 
@@ -22,7 +23,7 @@ class PassiveLan(AddressLan):
     """A failover system whose VIPs the provider or the hooks manage."""
 
     def __init__(self, data: tuple[str, ...] = VIPS, hooks: bool = False, **config: Any) -> None:
-        super().__init__(data, config, {"type": "failover"}, **TOLERANT)
+        super().__init__(data, config, {"type": "failover"}, **QUICK_GOSSIP)
         if hooks:
             del self.system["provider"]
             self.system.update(alive="ip_up", down="ip_down")

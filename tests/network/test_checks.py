@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.workspace import TRACEBACK
 from flip.kernel.interface import link_problem
-from tests.end_to_end.cluster import FAST
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, PORT, LanCluster
 from tests.network.namespaces import unavailable
 
@@ -35,7 +35,7 @@ class ServiceTests(SynchronousTestCase):
     )
 
     def setUp(self) -> None:
-        self.cluster = LanCluster(**FAST | {"ping_timeout": 3000})  # a slow node is not down
+        self.cluster = LanCluster(**QUICK_GOSSIP, ping_timeout=3000)  # a slow node is not down
         self.addCleanup(self.cluster.close)
         self.cluster.system["check"] = CHECK
         self.cluster.__enter__()
@@ -63,7 +63,7 @@ class LinkTests(SynchronousTestCase):
     skip = unavailable()
 
     def test_lost_carrier_or_missing_interface_demotes_a_node_until_repaired(self) -> None:
-        cluster = LanCluster(**FAST | {"ping_timeout": 3000})
+        cluster = LanCluster(**QUICK_GOSSIP, ping_timeout=3000)
         self.addCleanup(cluster.close)
         cluster.system["check"] = [{"name": "uplink", "link": "up0", "penalty": 10}]
         cluster.__enter__()  # the interface is missing everywhere, so no node is worse off
@@ -85,7 +85,7 @@ class LinkTests(SynchronousTestCase):
         """Setting an interface down also removes its IPv6 addresses, which must come back."""
         vips = {"10.78.0.7/24", "fd00:78::7/64"}
         check = {"link": "up0", "fall_after": 600_000}
-        cluster = LanCluster(**FAST | {"ping_timeout": 3000})
+        cluster = LanCluster(**QUICK_GOSSIP, ping_timeout=3000)
         self.addCleanup(cluster.close)
         system = {"provider": "address", "type": "failover", "order": ["flip", "flip1"]}
         system |= {"config": {"interface": "up0"}, "data": sorted(vips), "check": check}

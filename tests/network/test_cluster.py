@@ -9,7 +9,7 @@ from hamcrest import assert_that, equal_to, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.cluster import FAST
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import unavailable
 
@@ -22,7 +22,7 @@ class LanTestCase(SynchronousTestCase):
     skip = unavailable()
 
     def setUp(self) -> None:
-        self.cluster = LanCluster(**FAST)
+        self.cluster = LanCluster(**QUICK_GOSSIP)
         self.cluster.__enter__()
         self.addCleanup(self.cluster.close)
 

@@ -10,9 +10,10 @@ from functools import partial
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network import idle
 from tests.network.address_case import AddressTestCase
-from tests.network.addresses import DATA, FOUR, TOLERANT, AddressLan
+from tests.network.addresses import DATA, FOUR, AddressLan
 from tests.network.namespaces import Host
 from tests.required import require
 
@@ -302,7 +303,7 @@ class UnprivilegedTests(AddressTestCase):
                 args += ["--reuid", str(NOBODY), "--clear-groups", "--"]
                 return self.hosts[id].command(*args)
 
-        cluster = Unprivileged(**TOLERANT)
+        cluster = Unprivileged(**QUICK_GOSSIP)
         self.addCleanup(cluster.close)
         for place in (cluster.root, *cluster.root.rglob("*")):
             os.chown(place, NOBODY, -1)

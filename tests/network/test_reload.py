@@ -10,7 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.network.addresses import DATA, TOLERANT, AddressLan
+from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.network.addresses import DATA, AddressLan
 from tests.network.namespaces import unavailable
 
 ANOTHER = "10.77.0.103"
@@ -22,7 +23,7 @@ class ReloadTests(SynchronousTestCase):
     skip = unavailable()
 
     def setUp(self) -> None:
-        self.cluster = AddressLan(**TOLERANT)
+        self.cluster = AddressLan(**QUICK_GOSSIP)
         self.addCleanup(self.cluster.close)
         self.cluster.__enter__()
 

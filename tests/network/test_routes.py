@@ -9,7 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.network.addresses import DATA, TOLERANT, AddressLan
+from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.network.addresses import DATA, AddressLan
 from tests.network.namespaces import unavailable
 from tests.required import require
 
@@ -56,7 +57,7 @@ class RouteTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         require("ping")
-        self.cluster = RoutesLan(config=CONFIG, **TOLERANT)
+        self.cluster = RoutesLan(config=CONFIG, **QUICK_GOSSIP)
         self.addCleanup(self.cluster.close)
         self.cluster.__enter__()
 

@@ -9,7 +9,8 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
-from tests.network.addresses import FOUR, TOLERANT, AddressLan
+from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.network.addresses import FOUR, AddressLan
 from tests.network.namespaces import unavailable
 
 VIP = FOUR[0]
@@ -28,7 +29,7 @@ until ss -Hltn sport 8099 | grep -q .; do sleep 0.1; done
 
 class ServiceLan(AddressLan):
     def __init__(self):
-        super().__init__([VIP], **TOLERANT)
+        super().__init__([VIP], **QUICK_GOSSIP)
         hook = self.root / "service"
         hook.write_text(HOOK.format(vip=VIP, python=sys.executable))
         hook.chmod(0o755)

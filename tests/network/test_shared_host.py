@@ -8,7 +8,8 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
-from tests.network.addresses import FOUR, TOLERANT, AddressLan
+from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.network.addresses import FOUR, AddressLan
 from tests.network.host import NODE, HostTestCase
 from tests.network.kernel_case import KernelTestCase
 from tests.network.namespaces import unavailable
@@ -61,11 +62,11 @@ class SharedHostTests(SynchronousTestCase):
             assert_that([event for event in cluster.events() if not event.present], empty())
 
     def test_provider_keeps_the_vips_of_another_node_on_the_host(self):
-        self.check_returns(OneHost(FOUR, system={"failback": "manual"}, **TOLERANT))
+        self.check_returns(OneHost(FOUR, system={"failback": "manual"}, **QUICK_GOSSIP))
 
     def test_hooks_keep_the_vips_of_another_node_on_the_host(self):
         hooks = {"alive": "ip_up", "down": "ip_down", "failback": "manual"}
-        cluster = OneHost(FOUR, system=hooks, **TOLERANT)
+        cluster = OneHost(FOUR, system=hooks, **QUICK_GOSSIP)
         del cluster.system["provider"]
         self.check_returns(cluster)
 

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.cluster import FAST
+from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import Host, Lan, unavailable
 
@@ -84,7 +84,7 @@ class WitnessTests(SynchronousTestCase):
     skip = unavailable()
 
     def setUp(self) -> None:
-        self.cluster = TwoNodes(**FAST)
+        self.cluster = TwoNodes(**QUICK_GOSSIP)
         self.cluster.__enter__()
         self.addCleanup(self.cluster.close)
 

@@ -3,7 +3,8 @@
 import json
 from typing import Any
 
-from tests.network.addresses import TOLERANT, AddressLan
+from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.network.addresses import AddressLan
 from tests.network.macvlans import MAC, NAME, VIPS
 
 FIRST, SECOND = "flip1", "flip"  # in the order of their priorities
@@ -18,7 +19,7 @@ class VirtualMacLan(AddressLan):
     """A failover system with a virtual MAC, and a client with static neighbour entries."""
 
     def __init__(self, **config: Any) -> None:
-        super().__init__(VIPS, {"virtual_mac": MAC, **config}, {"type": "failover"}, **TOLERANT)
+        super().__init__(VIPS, {"virtual_mac": MAC, **config}, {"type": "failover"}, **QUICK_GOSSIP)
 
     def prepare(self) -> None:
         for host in self.hosts.values():
