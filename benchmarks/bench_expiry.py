@@ -37,8 +37,8 @@ class SingleNode(AddressLan):
     def start(self, *ids: str, **options: object) -> None:
         super().start(NODE)
 
-    def has_converged(self) -> bool:
-        return {event.ip for event in self.events()} == self.data
+    def await_start(self) -> None:
+        self.wait(lambda: {event.ip for event in self.events()} == self.data, 40, "it has its VIPs")
 
     def late(self, ip: str) -> float:
         """Return the seconds by which a VIP outlived its last lifetime."""

@@ -26,7 +26,7 @@ class DaemonTestCase(SynchronousTestCase):
         return cluster
 
     def start_cluster(self, **settings: Any) -> Cluster:
-        """Start the demo's cluster, and wait until all nodes are active."""
+        """Start the demo's cluster, and wait until it has settled."""
         cluster = self.cluster(**settings)
         cluster.start()
         cluster.await_row(ALL_ACTIVE)

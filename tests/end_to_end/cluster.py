@@ -10,7 +10,8 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections import deque
+from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 from typing import Any, Self
 
@@ -20,14 +21,17 @@ from flip.demo.records import HookRun
 from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM, Observation, Row
 from flip.demo.workspace import Workspace
 from flip.errors import ControlUnavailable
+from tests.end_to_end.processes import running_hooks
+from tests.end_to_end.settling import Placement, Snapshot, is_ready
 from tests.launcher import BIN, SLOWDOWN, Process, node_command, tail
 from tests.ports import free_ports
-from tests.waiting import Condition, Description, wait_until
+from tests.waiting import INTERVAL, Condition, Description, wait_until
 
 LOOPBACK = "127.0.0.1"
 # Milliseconds. Frequent gossip shortens the tests. `ping_timeout` keeps the product's default,
 # because a busy machine can stall a node for longer than a shorter one.
 QUICK_GOSSIP = {"gossip_interval": 300}
+SETTLING_INTERVAL = 0.1  # seconds between two observations; longer than a system's default `delay`
 
 
 class Cluster:
@@ -149,20 +153,64 @@ class Cluster:
             {id: self.status(id) for id in IDS}, {id: self.workspace.files(id) for id in IDS}
         )
 
-    def await_row(self, row: Row, limit: float = 20) -> None:
-        """Wait until all statuses and hook files match a row of the demo's table."""
-        found: list[str] = []
+    def served(self, id: str) -> Set[str]:
+        """Return what a node really serves, whatever it reports."""
+        return self.workspace.files(id)
 
-        def matches() -> bool:
-            found[:] = row.differences(self.observe())
-            return not found
+    def snapshot(self, ids: Collection[str]) -> Snapshot:
+        """Observe these nodes, their resources and their hooks."""
+        statuses = {id: self.status(id) for id in ids}
+        responding = {id: status for id, status in statuses.items() if status}
+        daemons = [self.nodes[id].pid for id in responding]
+        guards = [status["guard"]["pid"] for status in responding.values() if status["guard"]]
+        served = {id: self.served(id) for id in responding}
+        return Snapshot(statuses, served, running_hooks(daemons + guards))
 
-        self.wait(matches, limit, lambda: f"{row.name}: {'; '.join(found)}")
+    def await_settled(
+        self,
+        placement: Placement | None = None,
+        *,
+        data: Collection[str] | None = None,
+        killed: Collection[str] = (),
+        limit: float = 30,
+    ) -> None:
+        """Wait until all nodes are ready and agree, each holds what it should, and no hook runs.
 
-    def wait(self, condition: Condition, limit: float, what: Description) -> float:
+        Two observations in a row must show that, because one can fall between two steps.
+
+        :param placement: what certain nodes must serve; otherwise any agreed placement will do.
+        :param data: what must have exactly one owner; by default the `data` of `system`.
+        :param killed: the servers that do not run, and that their peers must have declared down.
+        """
+        ids = [id for id in self.servers if id not in killed]
+        data = self.system["data"] if data is None else data
+        recent = deque([["not observed twice"]], maxlen=2)  # the obstacles of each observation
+
+        def settled() -> bool:
+            recent.append(self.snapshot(ids).obstacles(placement or {}, data, killed))
+            return not any(recent)
+
+        def describe() -> str:
+            earlier, latest = recent
+            return f"the cluster settles: {'; '.join(latest or earlier)}"
+
+        self.wait(settled, limit, describe, SETTLING_INTERVAL)
+
+    def await_row(self, row: Row) -> None:
+        """Wait until the cluster has settled as in a row of the demo's table."""
+        placement = {id: held for id, held in row.holds.items() if held is not None}
+        self.await_settled(placement, data=(), killed=row.holds.keys() - placement.keys())
+
+    def await_ready(self, *ids: str) -> None:
+        """Wait until these nodes are ready, in a cluster that need not settle."""
+        self.wait(lambda: all(is_ready(self.status(id)) for id in ids), 30, f"{ids} are ready")
+
+    def wait(
+        self, condition: Condition, limit: float, what: Description, interval: float = INTERVAL
+    ) -> float:
         """Call `wait_until` with a `limit` for an idle machine; a failure includes the logs."""
         try:
-            return wait_until(condition, what, limit * SLOWDOWN)
+            return wait_until(condition, what, limit * SLOWDOWN, interval)
         except AssertionError as error:
             logs = (f"--- {id}\n{tail(self.workspace.log(id))}" for id in IDS)
             raise AssertionError("\n".join((str(error), *logs))) from error

@@ -8,13 +8,13 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from flip.demo.scenario import IDS, SYSTEM
+from flip.demo.scenario import SYSTEM
 from tests.end_to_end.cluster import LOOPBACK, QUICK_GOSSIP, Cluster
+from tests.end_to_end.processes import command_lines
 from tests.waiting import wait_until
 
 # Milliseconds. An isolated node releases this long before its lease ends, so the hook must not take
@@ -146,6 +146,9 @@ class ExclusiveCluster(Cluster):
         """Return the current owners of each data point, according to the hooks."""
         return holders(self.lines())
 
+    def served(self, id: str) -> set[str]:
+        return {datum for datum, ids in self.holders().items() if id in ids}
+
     def serving(self) -> set[str]:
         """Return the owners if each data point has one whose `alive` has ended; otherwise none."""
         lines = self.lines()  # once, because a hook may end between two readings
@@ -165,17 +168,13 @@ class ExclusiveCluster(Cluster):
             lambda: f"one owner each, but {self.holders()}",
         )
 
-    def await_default_placement(self, limit: float = 30) -> None:
-        """Wait until each node holds one data point."""
-        self.wait(
-            lambda: self.serving() == set(IDS),
-            limit,
-            lambda: f"one each, but {self.holders()}",
-        )
+    def await_default_placement(self) -> None:
+        """Wait until the cluster has settled with one data point on each node."""
+        self.await_settled({"flip1": {"a"}, "flip": {"b"}, "flip2": {"c"}})
 
     def held_by(self, id: str) -> str:
         """Return the data point that a node holds."""
-        (datum,) = (datum for datum, ids in self.holders().items() if id in ids)
+        (datum,) = self.served(id)
         return datum
 
     def records_since(self, since: int, node: str, event: str, phase: str) -> list[Record]:
@@ -213,7 +212,7 @@ class ExclusiveCluster(Cluster):
         """Return the PIDs of the running guards, of one node or of all."""
         return [
             pid
-            for pid, words in _processes()
+            for pid, words in command_lines()
             if len(words) in (5, 6)
             and words[2].endswith("/guard")
             and words[4].startswith(f"{self.root}/")
@@ -235,15 +234,6 @@ class ExclusiveCluster(Cluster):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         super().close()
-
-
-def _processes() -> Iterator[tuple[int, list[str]]]:
-    """Yield the PID and command line of every process on this host."""
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdecimal():
-            with suppress(OSError):
-                words = (entry / "cmdline").read_bytes().split(b"\0")[:-1]
-                yield int(entry.name), [os.fsdecode(word) for word in words]
 
 
 def format_measurements(**values: float | int | str) -> str:

@@ -4,7 +4,6 @@ import subprocess
 
 from hamcrest import assert_that, equal_to
 
-from flip.demo.scenario import IDS
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.releases import ROOT, installed_release
 from tests.launcher import BIN
@@ -38,17 +37,3 @@ class ReleaseTestCase(DaemonTestCase):
         )
         assert_that(done.returncode, equal_to(0), f"{args}: {done.stdout}{done.stderr}")
         return done.stdout
-
-    def await_agreement(self, *data):
-        """Wait until all nodes are ready, run one revision, and serve these data points."""
-        cluster = self.nodes
-
-        def agreed():
-            statuses = [cluster.status(id) for id in IDS]
-            if not all(status and status["settled"] for status in statuses):
-                return False
-            known = {one["revision"] for each in statuses for one in each["members"].values()}
-            served = [datum for id in IDS for datum in cluster.workspace.files(id)]
-            return len(known) == 1 and all(served.count(datum) == 1 for datum in data)
-
-        cluster.wait(agreed, 10, f"all agree, and serve {data}")

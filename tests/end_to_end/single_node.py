@@ -29,5 +29,5 @@ class SingleNode(Cluster):
         return self.workspace.files(ID)
 
     def await_served(self) -> None:
-        """Wait until the node holds all its data points."""
+        """Wait until the node holds all its data points, even if its process has detached."""
         self.wait(lambda: self.held == {*self.system["data"]}, 20, "the node holds its data points")

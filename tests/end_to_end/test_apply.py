@@ -128,8 +128,7 @@ class JoinTests(DaemonTestCase):
         new = cluster.servers.pop("flip2")
         options = ("-c", str(cluster.write()), "--id", "flip")
         cluster.start("flip", "flip1")
-        serving = ("flip", "flip1")
-        cluster.wait(lambda: all(map(cluster.workspace.files, serving)), 10, "both serve")
+        cluster.await_settled({"flip": {"192.168.0.1"}})
         path = cluster.root / "joined.json"
         for _ in range(2):
             invited = cluster.flip(

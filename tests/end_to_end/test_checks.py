@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -42,17 +41,10 @@ class CheckTests(DaemonTestCase):
     def service(self, cluster: Cluster, id: str) -> Path:
         return cluster.root / f"{id}.healthy"
 
-    def await_files(self, cluster: Cluster, expected: dict[str, set[str]]) -> None:
-        cluster.wait(
-            lambda: all(cluster.workspace.files(id) == held for id, held in expected.items()),
-            10,
-            f"{expected}",
-        )
-
     def test_failed_check_moves_resources_until_it_recovers(self) -> None:
         cluster = self.start_checked()
         self.service(cluster, "flip1").unlink()
-        self.await_files(cluster, MOVED)
+        cluster.await_settled(MOVED)
         status = cluster.status("flip1")
         assert status is not None
         assert_that(status["systems"]["ip"]["standing"], equal_to("unfit"))
@@ -60,29 +52,27 @@ class CheckTests(DaemonTestCase):
         shown = cluster.flip("status", "--socket", str(cluster.root / "flip1" / "control")).stdout
         assert_that(shown, contains_string("UNHEALTHY, NOT ELIGIBLE"))
         self.service(cluster, "flip1").touch()
-        self.await_files(cluster, DEFAULT)
+        cluster.await_settled(DEFAULT)
         self.assert_one_owner(cluster)
 
     def test_drain_lasts_across_a_restart_until_undrain(self) -> None:
         cluster = self.start_checked()
         socket = str(cluster.root / "flip1" / "control")
         assert_that(cluster.flip("drain", "--socket", socket).returncode, equal_to(0))
-        self.await_files(cluster, MOVED)
+        cluster.await_settled(MOVED)
         cluster.kill("flip1")
         cluster.start("flip1")
-        cluster.wait(lambda: (cluster.status("flip1") or {}).get("settled"), 10, "flip1 is ready")
-        time.sleep(0.5)
-        self.await_files(cluster, MOVED)
+        cluster.await_settled(MOVED)
         printed = cluster.flip("status", "--socket", socket, "--json").stdout
         assert_that(json.loads(printed)["systems"]["ip"]["standing"], equal_to("drained"))
         assert_that(cluster.flip("undrain", "--socket", socket, "ip").returncode, equal_to(0))
-        self.await_files(cluster, DEFAULT)
+        cluster.await_settled(DEFAULT)
         self.assert_one_owner(cluster)
 
     def test_verify_restores_a_missing_resource_and_logs_its_output(self) -> None:
         cluster = self.start_checked()
         (cluster.root / "flip1" / "holds" / TWO).unlink()
-        self.await_files(cluster, DEFAULT)
+        cluster.await_settled(DEFAULT)
         cluster.await_log("flip1", f"ip: {TWO} is missing on this node; running the alive hook")
         assert_that(cluster.logged("flip1"), contains_string(f"last output: {TWO} is gone"))
         cluster.wait(lambda: self.alive_runs(cluster) >= 2, 10, "alive has run twice")
@@ -99,7 +89,7 @@ class CheckTests(DaemonTestCase):
         applied = cluster.flip("apply", str(cluster.write()), "--yes", "--socket", socket)
         assert_that(applied.returncode, equal_to(0), applied.stderr)
         cluster.kill("flip1")
-        self.await_files(cluster, {"flip": {ONE, TWO}})
+        cluster.await_settled({"flip": {ONE, TWO}}, killed=["flip1"])
         broken.touch()
         cluster.start("flip1")
         move = ("move", ONE, "flip1", "--socket", socket)
@@ -110,7 +100,7 @@ class CheckTests(DaemonTestCase):
             self.assertFalse(moved.done())
             broken.unlink()
         assert_that(moved.result().returncode, equal_to(0))
-        self.await_files(cluster, {"flip": {TWO}, "flip1": {ONE}})
+        cluster.await_settled({"flip": {TWO}, "flip1": {ONE}})
 
     def alive_runs(self, cluster: Cluster) -> int:
         """Return how often flip1's `alive` has ended."""

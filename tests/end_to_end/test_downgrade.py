@@ -30,20 +30,12 @@ class DowngradeCase(ReleaseTestCase):
         self.nodes.nodes[id].wait(10)
         self.start(id, old=old)
 
-    def await_served(self, *data, on=IDS):
-        def served():
-            files = [datum for id in on for datum in self.nodes.workspace.files(id)]
-            statuses = map(self.nodes.status, on)
-            return sorted(files) == sorted(data) and all(one and one["settled"] for one in statuses)
-
-        self.nodes.wait(served, 30, f"{data} are served once each")
-
 
 class Downgrade:
     def test_mixed_cluster_reloads_a_file_and_completes_the_downgrade(self):
         cluster = self.nodes
         self.restart("flip2", old=True)
-        self.await_served(*DATA)
+        cluster.await_settled()
         cluster.system["data"].append(ADDED)
         cluster.write(config_version=1)
         for id in ("flip", "flip1"):
@@ -53,9 +45,9 @@ class Downgrade:
         else:
             cluster.nodes["flip2"].send(SIGHUP)
         for id in ("flip", "flip1"):
-            self.await_served(*DATA, ADDED)
+            cluster.await_settled()
             self.restart(id, old=True)
-        self.await_served(*DATA, ADDED)
+        cluster.await_settled()
 
 
 class FirstReleaseTests(Downgrade, DowngradeCase):
@@ -72,13 +64,13 @@ class ThirdReleaseTests(Downgrade, DowngradeCase):
     def test_older_node_votes_for_the_first_revision(self):
         """The third node is dead meanwhile, and catches up when it returns."""
         self.restart("flip1", old=True)
-        self.await_served(*DATA)
+        self.nodes.await_settled()
         self.nodes.kill("flip2")
-        self.await_served(*DATA, on=("flip", "flip1"))
+        self.nodes.await_settled(killed=["flip2"])
         output = self.flip("flip", "data", "add", "ip", ADDED, "--yes")
         assert_that(output, contains_string("Committed revision 2"))
         self.start("flip2", old=True)
-        self.await_agreement(*DATA, ADDED)
+        self.nodes.await_settled(data=[*DATA, ADDED])
 
 
 class FourthReleaseTests(Downgrade, DowngradeCase):

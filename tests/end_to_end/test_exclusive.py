@@ -198,9 +198,7 @@ class GuardTests(ExclusiveTestCase):
 
     def test_killed_guard_is_replaced_by_an_armed_one_without_a_move(self) -> None:
         cluster = self.cluster
-        old, done = cluster.guard("flip1"), f"alive {cluster.held_by('flip1')} done"
-        # The next guard would repeat a hook whose end has not been reported yet.
-        cluster.wait(lambda: done in cluster.logged("flip1"), 30, "the end of alive")
+        old = cluster.guard("flip1")
         os.kill(old, signal.SIGKILL)
         took = cluster.wait(lambda: cluster.guards("flip1") not in ([], [old]), 2, "another guard")
         self.assert_stable(cluster.lease)

@@ -118,7 +118,7 @@ class BrowserTests(DaemonTestCase):
         self.assertEqual(self.browser.value("document.title"), "! flip - flip")
 
     def test_timeline_marks_nodes_confirmed_down(self):
-        self.nodes.wait(lambda: self.nodes.status("flip")["settled"], 30, "flip is ready")
+        self.nodes.await_ready("flip")
         self.nodes.kill("flip1")
         self.nodes.kill("flip2")
         args = "confirm-down", "-c", str(self.nodes.write()), "--id", "flip", "--force"

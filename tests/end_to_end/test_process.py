@@ -26,14 +26,14 @@ class ProcessTests(SynchronousTestCase):
 
     def test_sigquit_releases_resources(self) -> None:
         process = self.node.launch("-n")
-        self.node.await_served()
+        self.node.await_settled()
         process.send(signal.SIGQUIT)
         assert_that(process.wait(STOP_LIMIT), equal_to(128 + signal.SIGQUIT))
         assert_that(self.node.held, empty())
 
     def test_twist_runs_a_node(self) -> None:
         process = self.node.launch(program="twist")
-        self.node.await_served()
+        self.node.await_settled()
         process.send(signal.SIGTERM)
         assert_that(process.wait(STOP_LIMIT), equal_to(-signal.SIGTERM))
         assert_that(self.node.held, empty())

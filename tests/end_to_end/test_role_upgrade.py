@@ -60,6 +60,9 @@ class RoleTestCase(ReleaseTestCase):
         assert_that([span.node for span in spans], equal_to([*ids]), logs)
         assert_that(overlaps(spans), empty(), logs)
 
+    def await_settled(self):
+        self.nodes.await_settled(data=())  # without a primary, the data point has no owner
+
     def await_owners(self, *ids):
         self.nodes.wait(lambda: self.nodes.holders()[DATUM] == {*ids}, 20, f"the owners are {ids}")
 
@@ -91,7 +94,7 @@ class MixedClusterTests(RoleTestCase):
         self.answer(B, "primary")
         for id in IDS:
             self.start(id, old=id != A)
-        self.await_agreement()
+        self.await_settled()
         self.await_owners(B)
         self.stop(B)
         self.answer(A, "primary")
@@ -100,7 +103,7 @@ class MixedClusterTests(RoleTestCase):
         self.answer(A, "silent")
         self.await_alarm(A, "primary-silent")
         self.start(B, old=True)
-        self.await_agreement()
+        self.await_settled()
         self.await_role(B, "stale", "barred")
         self.await_passes(B)
         assert_that(self.nodes.holders()[DATUM], equal_to({A}))
@@ -113,7 +116,7 @@ class MixedClusterTests(RoleTestCase):
         cluster = self.nodes
         for id in IDS:
             self.start(id, old=id == C)
-        self.await_agreement()
+        self.await_settled()
         cluster.system["check"]["standby"] = 1
         changed = cluster.write("changed.json")
         apply = partial(
@@ -130,9 +133,9 @@ class MixedClusterTests(RoleTestCase):
         self.stop(C)
         assert_refused()
         self.start(C, old=False)
-        self.await_agreement()
+        self.await_settled()
         assert_that(apply().returncode, equal_to(0))
-        self.await_agreement()
+        self.await_settled()
         committed = json.loads(self.flip(C, "config"))
         assert_that(committed["cluster"]["system"][SYSTEM]["check"], has_item("standby"))
 
@@ -152,14 +155,14 @@ class RollingUpgradeTests(RoleTestCase):
     def upgrade(self, id):
         self.stop(id)
         self.start(id, old=False)
-        self.await_agreement()
+        self.await_settled()
         self.await_role(B, "barred")
 
     def await_fenced_owner(self, owner):
         def armed():
             return [id for id in IDS if self.devices[id].armed]
 
-        self.await_owners(owner)
+        self.nodes.await_settled({owner: {DATUM}})
         self.nodes.wait(lambda: armed() == [owner], 10, f"only the device of {owner} is armed")
 
     def test_role_check_bar_and_fence_are_kept(self):

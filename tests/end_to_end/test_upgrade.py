@@ -1,7 +1,6 @@
 """A cluster of an earlier release is upgraded node by node, and downgraded again."""
 
 import json
-from itertools import product
 from signal import SIGTERM
 
 from hamcrest import (
@@ -75,18 +74,15 @@ class HandoverTests(ReleaseTestCase):
         cluster.servers["flip2"]["systems"] = []
         cluster.system["voters"] = list(IDS)
         self.prepare(cluster)
-
-        def shared():
-            return cluster.serving() == {"flip", "flip1"}
-
+        shared = {"flip1": {"a", "c"}, "flip": {"b"}}
         self.start_mixed(*IDS)
-        cluster.wait(shared, 30, "both nodes serve")
+        cluster.await_settled(shared)
         for crash in (False, True):
             for owner in ("flip", "flip1"):
                 self.stop(owner, crash=crash)
                 cluster.await_served(without=owner)
                 self.start_mixed(owner)
-                cluster.wait(shared, 30, f"resources fail back to {owner}")
+                cluster.await_settled(shared)
         assert_that(overlaps(cluster.spans()), empty())
         self.assert_mixed()
 
@@ -134,27 +130,26 @@ class UpgradeTests(ReleaseTestCase):
         for id in IDS:
             self.start(id, old=True)
         cluster.await_row(ALL_ACTIVE)
-        self.await_agreement()
         self.flip("flip", "key", "--rotate", "--yes", old=True)
         cluster.wait(lambda: cluster.status("flip")["config"]["revision"] == 3, 10, "it rotates")
-        self.await_agreement()
+        cluster.await_settled()
         self.flip("flip", "key", "--drop", "--yes", old=True)
         added = []
         for number, id in enumerate(IDS):
-            self.await_agreement(*added)
+            cluster.await_settled(data=[*DATA, *added])
             assert_that(cluster.status(id)["config"].get("notes"), equal_to(None))
             cluster.nodes[id].send(SIGTERM)
             cluster.nodes[id].wait(10)
             self.start(id, old=False)
-            self.await_agreement(*added)
+            cluster.await_settled(data=[*DATA, *added])
             # On the upgraded node, and on the next one with the old client.
             for target, old in ((id, False), (IDS[(number + 1) % 3], True)):
                 added.append(f"192.168.1.{len(added) + 1}")
                 self.flip(target, "data", "add", "ip", added[-1], "--yes", old=old)
-                self.await_agreement(*added)
+                cluster.await_settled(data=[*DATA, *added])
         cluster.write(ping_timeout=1600)
         assert_that(self.flip("flip1", "reload"), contains_string("is behind the cluster"))
-        self.await_agreement(*added)
+        cluster.await_settled(data=[*DATA, *added])
         committed = json.loads(self.flip("flip2", "config"))
         assert_that(committed["ping_timeout"], equal_to(1600))
         assert_that(committed["key"], not_(equal_to(first_key)))
@@ -175,7 +170,7 @@ class UpgradeTests(ReleaseTestCase):
 
         for id in IDS:
             self.start(id, old=id == "flip2")
-        self.await_agreement(*DATA)
+        cluster.await_settled()
         file, changed = json.loads(self.path.read_text()), cluster.root / "changed.json"
         file["cluster"]["system"]["ip"]["order"] = ["flip"]
         changed.write_text(json.dumps(file))
@@ -186,9 +181,9 @@ class UpgradeTests(ReleaseTestCase):
             string_contains_in_order("ip.order", "version on flip2", phrases.UNSUPPORTED),
         )
         restart("flip2", old=False)
-        self.await_agreement(*DATA)
+        cluster.await_settled()
         assert_that(apply().returncode, equal_to(0))
-        self.await_agreement(*DATA)
+        cluster.await_settled()
         restart("flip2", old=True)
         assert_that(cluster.nodes["flip2"].wait(30), not_(equal_to(0)))
         assert_that(cluster.logged("flip2"), contains_string("ip.order: there is no such setting"))
@@ -211,7 +206,7 @@ class PreviousReleaseTests(ReleaseTestCase):
         self.prepare(cluster := self.cluster())
         for id in IDS:
             self.start(id, old=id == "flip1")
-        self.await_agreement(*DATA)
+        cluster.await_settled()
         file, changed = json.loads(self.path.read_text()), cluster.root / "changed.json"
         file["cluster"]["system"]["ip"]["verify"] = {"tcp": "127.0.0.1:9"}
         changed.write_text(json.dumps(file))
@@ -236,8 +231,7 @@ class RestartCase(ReleaseTestCase):
     def setUp(self):
         cluster = self.cluster(ping_timeout=3000)  # no false failover
         cluster.servers["flip2"]["systems"] = ["ip"]
-        self.data = [*DATA, "192.168.0.3"]
-        cluster.system["data"] = [*self.data]
+        cluster.system["data"].append("192.168.0.3")
         self.prepare(cluster)
 
     def install(self, id, *, old):
@@ -253,39 +247,27 @@ class RestartCase(ReleaseTestCase):
             environ = {"PYTHONPATH": str(self.install(id, old=old))}
             cluster.start(id, path=self.path, environ=environ)
         cluster.wait(lambda: all(self.placement().values()), 20, "every node serves")
-        self.await_agreement(*self.data)
+        cluster.await_settled()
 
     def placement(self):
         return {id: self.nodes.workspace.files(id) for id in IDS}
 
-    def await_stable(self):
-        """Wait until the nodes agree, and each holds what all of them assign to it."""
-
-        def stable():
-            seen, placement = self.nodes.observe(), self.placement()
-            if placement["flip2"] or any(seen.held(id) != placement[id] for id in IDS):
-                return False
-            wanted = {id: set(seen.statuses[id]["systems"]["ip"]["wanted"]) for id in IDS}
-            return wanted == placement  # a new data point can cause the handover of another
-
-        def known():  # a node runs `down` once for a new data point that it does not own
-            ran = {(run.node, run.datum) for run in self.nodes.runs()}
-            return ran.issuperset(product(IDS, self.data))
-
-        self.await_agreement(*self.data)
-        self.nodes.wait(known, 10, "every node has run a hook for every data point")
-        self.nodes.wait(stable, 10, "all handovers are complete")
-        self.await_agreement(*self.data)
+    def await_drained(self):
+        self.nodes.await_settled({"flip2": set()})
 
     def drain(self, *, old):
         self.flip("flip2", "drain", old=old)
-        self.await_stable()
+        self.await_drained()
 
     def change(self, *, old):
         """Add a data point with a live change."""
-        self.data.append(f"192.168.1.{len(self.data)}")
-        self.flip("flip1", "data", "add", "ip", self.data[-1], "--yes", old=old)
-        self.await_stable()
+        cluster = self.nodes
+        added = f"192.168.1.{len(cluster.system['data'])}"
+        cluster.system["data"].append(added)
+        self.flip("flip1", "data", "add", "ip", added, "--yes", old=old)
+        self.await_drained()
+        # A node runs `down` once for a new data point that it does not own.
+        assert_that({run.node for run in cluster.runs() if run.datum == added}, equal_to({*IDS}))
 
     def restart_all(self, *, old):
         """Restart one node after the other as the given release; only an owner may run `alive`."""
@@ -295,7 +277,7 @@ class RestartCase(ReleaseTestCase):
             self.install(id, old=old)
             assert_that(self.flip(id, "restart", old=old), not_(contains_string("Handing over")))
             assert_that(cluster.status(id), has_entries(version=version, adopted=True))
-            self.await_agreement(*self.data)
+            cluster.await_settled()
         for id in IDS:
             drained = cluster.status(id)["members"]["flip2"]["systems"]["ip"]
             assert_that(drained, has_entries(standing="drained"), f"as seen by {id}")
@@ -310,7 +292,7 @@ class RestartCase(ReleaseTestCase):
     def undrain(self, *, old):
         self.flip("flip2", "undrain", old=old)
         self.nodes.wait(lambda: self.placement()["flip2"], 10, "flip2 serves again")
-        self.await_agreement(*self.data)
+        self.nodes.await_settled()
 
 
 class RestartTests(RestartCase):

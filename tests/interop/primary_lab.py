@@ -107,7 +107,7 @@ class PrimaryLab(AddressLan):
         """Reconnect a crashed host, and start flip but not the database."""
         self.lan.unplug(self.hosts[id], False)
         self.start(id)
-        self.wait(lambda: (self.status(id) or {}).get("settled"), 10, f"{id} is ready")
+        self.await_ready(id)
 
     def owners(self):
         return [id for id in self.databases if self.addresses(id)]

@@ -68,7 +68,7 @@ class AddressLan(NamespaceCluster):
                 self._monitors[id] = host.popen(*args, stdout=output), path
         self.prepare()
         self.start()
-        self.await_all()
+        self.await_start()
 
     def prepare(self) -> None:
         """Configure the hosts before the nodes start."""
@@ -78,24 +78,12 @@ class AddressLan(NamespaceCluster):
         found = {address.split("/")[0] for address in self.hosts[id].addresses(interface)}
         return found & self.data
 
-    def await_all(self, limit: float = 40) -> None:
-        """Wait until all nodes are ready, and every VIP is on its assigned host."""
-        self.wait(self.has_converged, limit, "every VIP is on its assigned host")
+    def served(self, id: str) -> set[str]:
+        return self.addresses(id)
 
-    def has_converged(self) -> bool:
-        """Return whether the nodes and the kernels agree that every VIP is on its assigned host."""
-        systems = []
-        for id in IDS:
-            status = self.status(id)
-            if not status or not status["settled"]:
-                return False
-            systems += [(id, system) for system in status["systems"].values()]
-        held = [datum for _, system in systems for datum in system["held"]]
-        return (
-            all(set(one["wanted"]) == set(one["held"]) for _, one in systems)
-            and sorted(held) == sorted(self.data)
-            and all(set(one["held"]) == self.addresses(id) for id, one in systems)
-        )
+    def await_start(self) -> None:
+        """Wait until the test can begin."""
+        self.await_settled()
 
     def await_on(self, id: str, ips: set[str], limit: float = 20) -> float:
         """Wait until a host has exactly these VIPs; return the seconds that took."""

@@ -13,7 +13,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from flip.demo.scenario import IDS
 from tests.network import echo
 from tests.network.cluster import NamespaceCluster
 from tests.waiting import LIMIT
@@ -98,16 +97,12 @@ class LanCluster(NamespaceCluster):
             lambda: f"{expected}, but { ({id: self.addresses(id) for id in expected}) }",
         )
 
-    def await_default_placement(self, limit: float = 30) -> None:
-        """Wait until every VIP is on its default owner, and all nodes are ready."""
-        self.await_addresses(
-            {id: {DEFAULT_VIP[id]} if id in DEFAULT_VIP else set() for id in IDS}, limit
-        )
-        self.wait(
-            lambda: all((status := self.status(id)) and status["settled"] for id in IDS),
-            limit,
-            "all nodes are ready",
-        )
+    def served(self, id: str) -> set[str]:
+        return self.addresses(id)
+
+    def await_default_placement(self) -> None:
+        """Wait until the cluster has settled with every VIP on its default owner."""
+        self.await_settled({id: {vip} for id, vip in DEFAULT_VIP.items()})
 
     def await_answer(self, address: str, owner: str) -> None:
         """Wait until `owner` answers the client, which learns of a move only by announcement."""

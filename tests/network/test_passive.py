@@ -90,7 +90,7 @@ class PassiveTests(AddressTestCase):
         old.run("ip", "addr", "del", f"{old.address}/24", "dev", "eth0")
         self.assert_passive(cluster)
         old.run("ip", "addr", "add", f"{old.address}/24", "dev", "eth0")
-        cluster.await_all()
+        cluster.await_settled()
         assert_that(old.run("nft", "list", "ruleset").stdout, empty())
         for ip in cluster.addresses(OLD):
             assert_that(cluster.resolve(ip), equal_to(old.mac()))

@@ -59,7 +59,7 @@ class FailoverTests(AddressTestCase):
 
     def stop(self, cluster: AddressLan) -> None:
         """Check that a graceful stop hands over without two owners."""
-        cluster.await_all()
+        cluster.await_settled()
         at, moving = time.time(), cluster.addresses("flip1")
         cluster.nodes["flip1"].send(signal.SIGTERM)
         cluster.nodes["flip1"].wait(10)
@@ -69,7 +69,7 @@ class FailoverTests(AddressTestCase):
         self.report(longest_gap=max(gaps))
         assert_that(cluster.overlaps(at), empty())
         cluster.start("flip1")
-        cluster.await_all()
+        cluster.await_settled()
 
     def restart(self, cluster: AddressLan) -> None:
         """Check that a restart removes the unwanted leftovers of a killed process (R4)."""
@@ -103,7 +103,7 @@ class KernelLeaseTests(AddressTestCase):
         cluster.await_on("flip", set(DATA) - moving)
         gap = max(cluster.gap(ip, at) for ip in moving)
         assert_that(cluster.overlaps(at), empty())
-        cluster.await_all()
+        cluster.await_settled()
         cluster.kill("flip1")
         took = cluster.await_on("flip1", set(), limit=LEASE + LATE)
         self.report(gap_after_resume=gap, killed_and_gone_after=took)

@@ -73,7 +73,7 @@ class RouteTests(SynchronousTestCase):
         cluster.await_on("flip", set(DATA))
         self.await_answers()
         cluster.start("flip1")
-        cluster.await_all()
+        cluster.await_settled()
         self.await_answers()
         cluster.wait(
             lambda: not cluster.routes_and_rules("flip"), 10, "the old owner has no routes"

@@ -54,8 +54,8 @@ class SettingsLan(VirtualMacLan):
             self.hosts[id].run("sh", "-ec", ";".join(writes))
         self.before = {id: self.network(id) for id in (FIRST, SECOND)}
 
-    def has_converged(self):
-        return all((self.status(id) or {}).get("settled") for id in IDS)
+    def await_start(self):
+        self.await_ready(*IDS)  # some cases keep a VIP from being served
 
     def network(self, id):
         """Return a host's addresses and routes, with their lifetimes."""

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from tests.end_to_end.cluster import QUICK_GOSSIP
+from tests.end_to_end.settling import held
 from tests.network.addresses import FOUR, AddressLan
 from tests.network.host import NODE, HostTestCase
 from tests.network.kernel_case import KernelTestCase
@@ -28,16 +29,10 @@ class OneHost(AddressLan):
     def prefix(self, id):
         return self.host.command()
 
-    def has_converged(self):
-        statuses = [self.status(id) for id in IDS]
-        if not all(status and status["settled"] for status in statuses):
-            return False
-        systems = [one for status in statuses for one in status["systems"].values()]
-        return (
-            all(set(one["wanted"]) == set(one["held"]) for one in systems)
-            and sorted(datum for one in systems for datum in one["held"]) == sorted(self.data)
-            and self.addresses(NODE) == self.data
-        )
+    def served(self, id):
+        """Return the host's VIPs that a node reports; the kernel cannot tell the nodes apart."""
+        status = self.status(id)
+        return self.addresses(NODE) & held(status) if status else set()
 
 
 class SharedHostTests(SynchronousTestCase):
@@ -57,7 +52,7 @@ class SharedHostTests(SynchronousTestCase):
                 if not keeps_state:
                     shutil.rmtree(cluster.root / returning / "state")
                 cluster.start(returning)
-                cluster.await_all()
+                cluster.await_settled()
             cluster.sync_monitors()
             assert_that([event for event in cluster.events() if not event.present], empty())
 

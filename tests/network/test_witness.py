@@ -74,9 +74,6 @@ class TwoNodes(LanCluster):
     def start(self, *ids: str, **options: Any) -> None:
         super().start(*(ids or PAIR), **options)
 
-    def await_default_placement(self, limit: float = 30) -> None:
-        self.await_addresses({"flip": {ONE}, "flip1": {TWO}}, limit)
-
 
 class WitnessTests(SynchronousTestCase):
     """The pair under the faults that a witness exists for."""

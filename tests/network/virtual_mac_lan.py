@@ -45,5 +45,5 @@ class VirtualMacLan(AddressLan):
     def bring_back(self, id: str) -> None:
         """Start the preferred node again, and wait until it serves."""
         self.start(id)
-        self.await_all()
+        self.await_settled()
         self.await_served(id)
