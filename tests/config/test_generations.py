@@ -12,6 +12,8 @@ from flip.config.sections.address_settings import CONFIG
 from flip.config.settings import schema
 from flip.consensus.revision import OWN
 
+# The releases whose settings are recorded in this directory, oldest first.
+PINNED = {"f0a11edb": Generation.SERVICES, "61165770": Generation.ROLE_ANSWERS}
 SYSTEM = "cluster.system.*"
 # The places at which `additions` looks for the names in each field of `AcceptedSettings`.
 GATED = {
@@ -50,15 +52,16 @@ def declared():
     return found
 
 
-def released():
-    """Return what `declared` returns in the latest release."""
-    recorded = json.loads(Path(__file__).with_name("settings_f0a11edb.json").read_text())
+def released(commit):
+    """Return what `declared` returns in a release."""
+    recorded = json.loads(Path(__file__).with_name(f"settings_{commit}.json").read_text())
     return {place: set(names) for place, names in recorded.items()}
 
 
 def accepted(generation):
     """Return what a generation accepts; nothing can change at a place that the gate ignores."""
-    return released() | {place: getattr(generation, field) for place, field in GATED.items()}
+    *_, latest = PINNED
+    return released(latest) | {place: getattr(generation, field) for place, field in GATED.items()}
 
 
 class GenerationTests(SynchronousTestCase):
@@ -66,7 +69,10 @@ class GenerationTests(SynchronousTestCase):
         assert_that(declared(), equal_to(accepted(CURRENT)))
 
     def test_released_generation_lists_exactly_what_its_release_accepts(self):
-        assert_that(accepted(RELEASES[max(RELEASES)]), equal_to(released()))
+        generations = RELEASES | {max(Generation): CURRENT}
+        for commit, generation in PINNED.items():
+            advice = f"{commit} has released {generation.name}; start a new generation of settings"
+            assert_that(accepted(generations[generation]), equal_to(released(commit)), advice)
 
     def test_all_earlier_generations_are_recorded_newest_first(self):
         assert_that([*RELEASES], equal_to(sorted(Generation, reverse=True)[1:]))

@@ -75,3 +75,7 @@ class ThirdReleaseTests(Downgrade, DowngradeCase):
 
 class FourthReleaseTests(Downgrade, DowngradeCase):
     release = "f0a11edb"
+
+
+class FifthReleaseTests(Downgrade, DowngradeCase):
+    release = "61165770"

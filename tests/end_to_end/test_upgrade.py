@@ -119,6 +119,9 @@ class RollingUpgradeTests(ReleaseTestCase):
     def test_cluster_of_f0a11edb_is_upgraded_and_fails_over(self):
         self.upgrade_from("f0a11edb")
 
+    def test_cluster_of_61165770_is_upgraded_and_fails_over(self):
+        self.upgrade_from("61165770")
+
 
 class UpgradeTests(ReleaseTestCase):
     def setUp(self):
@@ -332,7 +335,7 @@ class RestartTests(RestartCase):
 
 
 class LastReleaseRestartTests(RestartCase):
-    release = "f0a11edb"
+    release = "61165770"
 
     def test_upgrade_and_rollback_with_revisions_move_nothing(self):
         self.begin(old=True)
@@ -342,3 +345,7 @@ class LastReleaseRestartTests(RestartCase):
         self.change(old=False)
         self.restart_all(old=True)
         self.undrain(old=True)
+
+
+class FourthReleaseRestartTests(LastReleaseRestartTests):
+    release = "f0a11edb"

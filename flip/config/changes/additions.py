@@ -90,7 +90,7 @@ _SERVICES = AcceptedSettings(
     notify_entry=NOTIFY_ENTRY | {"user"},
 )
 # What the latest generation accepts. The functions below need only the earlier ones.
-# Add new settings to it. When it is released, it moves into `RELEASES`.
+# It was released at commit 61165770, so it moves into `RELEASES` with the next new setting.
 CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
