@@ -1,12 +1,15 @@
-"""Role checks in a cluster with nodes of f0a11edb, whose checks have only two results."""
+"""Role checks in a cluster with older nodes. The checks of f0a11edb have only two results."""
 
 import json
+import math
+import time
 from functools import partial
 from signal import SIGTERM
 
-from hamcrest import assert_that, empty, equal_to, has_item, string_contains_in_order
+from hamcrest import assert_that, empty, equal_to, has_item, less_than, string_contains_in_order
 
 from flip.demo.scenario import IDS, SYSTEM
+from flip.guard.fence import SERVING
 from tests import phrases
 from tests.end_to_end.exclusive import DATA, ExclusiveCluster, overlaps
 from tests.end_to_end.release_case import FORCE, ReleaseTestCase
@@ -16,8 +19,9 @@ from tests.watchdog.stand_in import StandIn
 A, B, C = IDS
 DATUM = DATA[0]
 # Milliseconds for a probe and for a hook. A stall that exceeds either causes a further acquisition.
-# The fenced lease, and with it the hold-down at the first start, is six times as long.
 TIMEOUT = 10_000
+LEASE = 33_000  # the shortest fenced lease that `TIMEOUT` allows
+PERMIT = SERVING * LEASE / 1000  # seconds for which a grant lets the owner serve
 ROLE_CHECK = """\
 read -r answer < {directory}/answer-$FLIP_NODE
 case $answer in
@@ -141,9 +145,13 @@ class MixedClusterTests(RoleTestCase):
 
 
 class RollingUpgradeTests(RoleTestCase):
+    """A owns a fenced data point, and B is barred. All three nodes are lease voters."""
+
+    order = (A, C)  # in which they are upgraded, before B
+
     def setUp(self):
         require("cc")
-        self.configure(fence="watchdog")
+        self.configure(fence="watchdog", lease=LEASE)
         self.devices = {id: StandIn(self.nodes.root / f"dog-{id}") for id in IDS}
         for device in self.devices.values():
             self.addCleanup(device.close)
@@ -165,6 +173,29 @@ class RollingUpgradeTests(RoleTestCase):
         self.nodes.await_settled({owner: {DATUM}})
         self.nodes.wait(lambda: armed() == [owner], 10, f"only the device of {owner} is armed")
 
+    def grant_ages(self, owner):
+        """Return, by voter, the seconds since the owner sent the last request that was granted."""
+        leases = self.nodes.status(owner)["systems"][SYSTEM]["grants"]["points"]
+        assert_that(leases, has_item(DATUM), self.nodes.logged(owner))
+        return dict.fromkeys(IDS, math.inf) | leases[DATUM]["granted"]
+
+    def assert_every_voter_renews(self, owner):
+        """Watch the owner's grants until the present ones would have run out.
+
+        That the owner keeps serving is not enough: two nodes of one version are a majority.
+        """
+        cluster = self.nodes
+        cluster.wait(lambda: max(self.grant_ages(owner).values()) < PERMIT, 10, "all voters grant")
+        end = time.monotonic() + PERMIT
+
+        def outlasted():
+            is_over = time.monotonic() > end
+            for voter, age in self.grant_ages(owner).items():
+                assert_that(age, less_than(PERMIT), f"{voter} renews the lease of {owner}")
+            return is_over
+
+        cluster.wait(outlasted, PERMIT, "the lease is renewed", interval=0.1)
+
     def test_role_check_bar_and_fence_are_kept(self):
         self.answer(A, "primary")
         for id in IDS:
@@ -173,9 +204,10 @@ class RollingUpgradeTests(RoleTestCase):
         self.answer(B, "primary")
         self.await_role(B, "barred")
 
-        for id in (A, C):
+        for id in self.order:
             self.upgrade(id)
             self.await_fenced_owner(A)
+            self.assert_every_voter_renews(A)
 
         self.answer(A, "standby")  # beside a primary, B would only be barred again
         self.await_owners()
@@ -185,3 +217,13 @@ class RollingUpgradeTests(RoleTestCase):
         self.await_fenced_owner(C)
         self.assert_acquired_by(A, A, C)
         assert_that([id for id in IDS if self.devices[id].resets], empty())
+
+
+class OlderOwnerTests(RollingUpgradeTests):
+    """A voter is upgraded first, so an older owner also renews with a newer voter."""
+
+    order = (C, A)
+
+
+class LastReleaseTests(OlderOwnerTests):
+    release = "61165770"
