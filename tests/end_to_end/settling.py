@@ -48,7 +48,7 @@ class Snapshot:
             if set(system["wanted"]) != set(system["held"]):
                 yield f"{id} wants {words(system['wanted'])}, but holds {words(system['held'])}"
             # Both end by themselves, and then resources move.
-            if system["standing"] == "unknown":
+            if system["check"] and system["check"]["fit"] is None:
                 yield f"{id} awaits the first check of {name}"
             if "flapping" in (system["ineligible"] or ""):
                 yield f"{id} is flapping"
