@@ -9,6 +9,9 @@ CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
 LAN_TEMP := _trial_temp_lan
 QUICK_TESTS ?= tests.suites.quick
+# A fixed order of sets, so that every run tries the same cases.
+TEST_ENV := PYTHONHASHSEED=0 PYTHONPATH=.
+TOP ?= 20
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
 	tests.config tests.cli tests.units.test_crashes
@@ -23,7 +26,7 @@ PARALLEL ?= 4
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
-.PHONY: test-import test-kernel test-managers test-watchdog slow-suite lan-suite $(SEED_RANGES)
+.PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
 .PHONY: schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
 
 help:            ## list the targets
@@ -34,27 +37,34 @@ demo: $(STAMP)   ## a failover demo with real processes, sockets and hooks
 
 test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS processes
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
-	FLIP_TEST_SAMPLES=small PYTHONHASHSEED=0 PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
+	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
 	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite LAN_OUTPUT='> $(LAN_TEMP).log 2>&1'; \
-		status=$$?; cat $(LAN_TEMP).log; exit $$status
+		status=$$?; cat $(LAN_TEMP).log; \
+		$(MAKE) --no-print-directory timing-suite && exit $$status
 
-slow-suite:
-	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
+slow-suite: $(STAMP)
+	$(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
 
-lan-suite:
-	PYTHONPATH=. $(BIN)/trial --temp-directory=$(LAN_TEMP) tests.suites.lan $(LAN_OUTPUT)
+lan-suite: $(STAMP)
+	$(TEST_ENV) $(BIN)/trial --temp-directory=$(LAN_TEMP) tests.suites.lan $(LAN_OUTPUT)
+
+timing-suite: $(STAMP)
+	$(TEST_ENV) $(BIN)/trial tests.suites.timing
 
 test-all: $(STAMP)  ## all tests
-	PYTHONPATH=. $(BIN)/trial --jobs=$(WORKERS) tests
+	@$(MAKE) --no-print-directory --jobs=1 --keep-going test test-slow
+
+slowest: $(STAMP)  ## the TOP modules, classes and tests of `make test`, by CPU time
+	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/python -m tests.suites.slowest --top $(TOP) $(QUICK_TESTS)
 
 test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions that setup.py allows
 	$(PYTHON) -m venv --clear $(LOWEST)
 	$(BIN)/python -m tests.lowest > $(LOWEST)/requirements.txt
 	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
 	$(LOWEST)/bin/flip demo
-	PYTHONPATH=. $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
+	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
 
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist

@@ -5,4 +5,4 @@ from tests.suites import select
 
 def testSuite():
     """Return the tests that trial runs for this module."""
-    return select(slow=False)
+    return select("quick")
