@@ -154,7 +154,7 @@ class Cluster:
         )
 
     def served(self, id: str) -> Set[str]:
-        """Return what a node really serves, whatever it reports."""
+        """Return what a node really serves of `system`, whatever it reports."""
         return self.workspace.files(id)
 
     def snapshot(self, ids: Collection[str]) -> Snapshot:
@@ -198,6 +198,7 @@ class Cluster:
 
     def await_row(self, row: Row) -> None:
         """Wait until the cluster has settled as in a row of the demo's table."""
+        assert row.connected, "a partitioned cluster does not settle"
         placement = {id: held for id, held in row.holds.items() if held is not None}
         self.await_settled(placement, data=(), killed=row.holds.keys() - placement.keys())
 

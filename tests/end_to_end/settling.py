@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass
 from typing import Any
 
-from flip.demo.scenario import words
+from flip.demo.scenario import SYSTEM, words
 
 Status = Mapping[str, Any]
 Placement = Mapping[str, Set[str]]  # the data points of each node
@@ -20,7 +20,7 @@ class Snapshot:
     """One observation of the nodes that should be running.
 
     :ivar statuses: the status of each node, or None if it does not respond.
-    :ivar served: what each node really serves, according to its hooks or its kernel.
+    :ivar served: what each node serves of the system `ip`, according to its hooks or its kernel.
     :ivar hooks: the hooks that are running.
     """
 
@@ -44,6 +44,8 @@ class Snapshot:
 
     def _unfinished_work(self, id: str) -> Iterator[str]:
         status = self.statuses[id]
+        if not status["in_touch"]:
+            yield f"{id} has no quorum"
         for name, system in status["systems"].items():
             if set(system["wanted"]) != set(system["held"]):
                 yield f"{id} wants {words(system['wanted'])}, but holds {words(system['held'])}"
@@ -94,8 +96,8 @@ def is_ready(status: Status | None) -> bool:
 
 
 def held(status: Status) -> set[str]:
-    """Return the data points that a node reports holding."""
-    return {datum for system in status["systems"].values() for datum in system["held"]}
+    """Return the data points of the system `ip` that a node reports holding."""
+    return set(status["systems"].get(SYSTEM, {}).get("held", ()))
 
 
 def _advertised(member: Status) -> tuple[object, ...]:

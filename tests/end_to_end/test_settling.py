@@ -1,6 +1,7 @@
 """The wait for a settled cluster, on which the other tests of real nodes rely."""
 
 import copy
+import os
 import sys
 from dataclasses import replace
 
@@ -11,6 +12,7 @@ from flip.config.settings import ping_timeout
 from flip.demo.scenario import IDS
 from flip.wire.eligibility import ExclusionCause
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
+from tests.end_to_end.processes import running_hooks
 from tests.end_to_end.settling import Snapshot
 
 
@@ -26,6 +28,7 @@ def settled_pair():
         system = {"wanted": [*held], "held": [*held], "check": None, "ineligible": None}
         statuses[id] = {
             "settled": True,
+            "in_touch": True,
             "status": "active",
             "members": copy.deepcopy(members),
             "systems": {"ip": system},
@@ -49,6 +52,19 @@ class ObstacleTests(SynchronousTestCase):
         for status in (None, self.status | {"settled": False}, self.status | {"status": "leaving"}):
             self.snapshot.statuses["b"] = status
             self.assert_obstacle("b is not ready")
+
+    def test_further_system_needs_no_records(self):
+        systems = self.status["systems"]
+        systems["other"] = systems["ip"] | {"wanted": ["y"], "held": ["y"]}
+        assert_that(self.snapshot.obstacles({}, ["x"], []), empty())
+
+    def test_missing_quorum(self):
+        self.status["in_touch"] = False
+        self.assert_obstacle("b has no quorum")
+
+    def test_unknown_peer(self):
+        del self.status["members"]["a"]
+        self.assert_obstacle("b does not see a as alive")
 
     def test_pending_handover(self):
         self.status["systems"]["ip"]["wanted"] = ["x"]
@@ -79,9 +95,16 @@ class ObstacleTests(SynchronousTestCase):
         del self.snapshot.statuses["a"]
         self.assert_obstacle("b does not see a as down", killed=["a"])
 
-    def test_claim_that_a_peer_has_not_seen(self):
-        self.status["members"]["a"]["systems"]["ip"]["claims"] = {}
-        self.assert_obstacle("b sees a as")
+    def test_outdated_record_of_a_peer(self):
+        current = self.status["members"]["a"]
+        for outdated in (
+            {"incarnation": 0},
+            {"status": "joining"},
+            {"systems": {"ip": {"eligible": False, "claims": {"x": "held"}}}},
+            {"systems": {"ip": {"eligible": True, "claims": {}}}},
+        ):
+            self.status["members"]["a"] = current | outdated
+            self.assert_obstacle("b sees a as")
 
     def test_different_revisions(self):
         self.status["members"]["a"]["revision"] = 1
@@ -123,6 +146,25 @@ class ClusterTests(DaemonTestCase):
 
     def test_nodes_get_the_default_ping_timeout(self):
         assert_that(self.cluster().configuration["ping_timeout"], equal_to(ping_timeout({})))
+
+    def test_only_alive_and_down_of_the_given_parents_are_hooks(self):
+        cluster = self.cluster()
+        for event, datum in (("alive", "x"), ("check", "x"), ("down", "")):
+            environ = {"FLIP_EVENT": event, "FLIP_DATUM": datum, "FLIP_NODE": "a"}
+            log = cluster.root / event
+            cluster.spawn(["sh", "-c", "echo started; kill -STOP $$"], log, environ=environ)
+            cluster.wait(log.read_text, 10, f"{event} starts")
+        assert_that(running_hooks([os.getpid()]), equal_to(["alive x on a"]))
+        assert_that(running_hooks([]), empty())
+
+    def test_timeout_names_every_unmet_expectation(self):
+        cluster = self.cluster()
+        self.patch(cluster, "snapshot", lambda ids: settled_pair())
+        error = self.assertRaises(
+            AssertionError, cluster.await_settled, {"b": {"x"}}, data=["y"], killed=["c"], limit=0
+        )
+        for text in ("b should serve x", "y has 0 owners", "a does not see c as down"):
+            assert_that(str(error), contains_string(text))
 
     def test_one_settled_observation_is_not_enough(self):
         settled = settled_pair()

@@ -58,17 +58,11 @@ class ServiceTests(SynchronousTestCase):
 
 
 class UplinkLan(LanCluster):
-    """Hosts with further VIPs on the interface up0, which the test creates after the start."""
-
-    vips = frozenset({"10.78.0.7/24", "fd00:78::7/64"})
+    """A cluster that cannot settle until the test has created an interface."""
 
     def boot(self) -> None:
         self.start()
         self.await_ready(*self.hosts)
-
-    def served(self, id: str) -> set[str]:
-        listed = self.hosts[id].run("ip", "-o", "addr").stdout.split()
-        return super().served(id) | self.vips.intersection(listed)
 
 
 class LinkTests(SynchronousTestCase):
@@ -97,7 +91,7 @@ class LinkTests(SynchronousTestCase):
 
     def test_vips_outlast_a_flap_of_their_interface_until_the_delay_is_removed(self) -> None:
         """Setting an interface down also removes its IPv6 addresses, which must come back."""
-        vips = UplinkLan.vips
+        vips = {"10.78.0.7/24", "fd00:78::7/64"}
         check = {"link": "up0", "fall_after": 600_000}
         cluster = UplinkLan(**QUICK_GOSSIP, ping_timeout=3000)
         self.addCleanup(cluster.close)
@@ -122,7 +116,9 @@ class LinkTests(SynchronousTestCase):
             cluster.hosts["flip"].run("ip", "link", "set", name, state)
             cluster.wait(noticed, 30, f"the check notices that {name} is {state}")
 
-        cluster.await_settled({"flip": {ONE, *vips}})
+        await_vips("flip")
+        cluster.await_default_placement()
+        self.assertEqual(cluster.status("flip1")["systems"]["vip"]["held"], [])
         before = len(cluster.logged("flip"))
         for name in ("far0", "up0"):
             set_link(name, "down")
