@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.changes.additions import CURRENT, RELEASES, Generation
@@ -64,15 +64,25 @@ def accepted(generation):
     return released(latest) | {place: getattr(generation, field) for place, field in GATED.items()}
 
 
+def differences(first, second):
+    """Return the settings and values that only one of two results of `declared` has."""
+    return [
+        f"{place}.{name}"
+        for place in first | second
+        for name in first.get(place, set()) ^ second.get(place, set())
+    ]
+
+
 class GenerationTests(SynchronousTestCase):
     def test_every_declared_setting_belongs_to_the_current_generation(self):
-        assert_that(declared(), equal_to(accepted(CURRENT)))
+        assert_that(differences(declared(), accepted(CURRENT)), empty())
 
     def test_released_generation_lists_exactly_what_its_release_accepts(self):
         generations = RELEASES | {max(Generation): CURRENT}
         for commit, generation in PINNED.items():
             advice = f"{commit} has released {generation.name}; start a new generation of settings"
-            assert_that(accepted(generations[generation]), equal_to(released(commit)), advice)
+            changed = differences(accepted(generations[generation]), released(commit))
+            assert_that(changed, empty(), advice)
 
     def test_all_earlier_generations_are_recorded_newest_first(self):
         assert_that([*RELEASES], equal_to(sorted(Generation, reverse=True)[1:]))
