@@ -45,6 +45,11 @@ class SlowestTests(SynchronousTestCase):
         assert_that(done.returncode, equal_to(1))
         assert_that(done.stdout, contains_string("Missing"))
 
+    def test_module_without_tests_is_an_error(self):
+        done = self.measure("tests.waiting")
+        assert_that(done.returncode, equal_to(2))
+        assert_that(done.stderr, contains_string("found no tests in tests.waiting"))
+
     def test_classes_are_ranked_by_their_sums(self):
         costs = [Cost("m.A.test", 3, 9), Cost("m.B.test_1", 2, 2), Cost("m.B.test_2", 2, 3)]
         assert_that(ranked(costs, "class"), equal_to([Cost("m.B", 4, 5, 2), Cost("m.A", 3, 9, 1)]))

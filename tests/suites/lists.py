@@ -9,10 +9,13 @@ TIMING = (
     "tests.end_to_end.test_slow_disk",
     "tests.network.test_checks.ServiceTests",  # which also keeps the CPUs busy itself
     "tests.network.test_ip_hooks.IpHooksTests.test_hook_uses_little_cpu_and_does_not_wait",
-    # The shortest leases.
+    # The shortest leases and watchdog timeouts.
+    "tests.end_to_end.test_fence",
     "tests.network.test_provider.ExclusiveTests",
     "tests.network.test_provider.KernelLeaseTests",
     "tests.network.test_provider.SharedLeaseTests",
+    "tests.network.test_routes",
+    "tests.network.test_virtual_mac",
     # A node must return within the grace period of `flip restart`, which no setting extends.
     "tests.end_to_end.test_notify.NotifyTests.test_notify_alarm_survives_a_restart",
     "tests.end_to_end.test_restart",
@@ -102,9 +105,12 @@ QUICK = (
     "tests.cluster.test_groups.GroupTests",
     "tests.cluster.test_history.DrainTests",
     "tests.cluster.test_lease_wait",
+    "tests.cluster.test_move",
     "tests.cluster.test_muting",
     "tests.cluster.test_network.PartitionTests",
+    "tests.cluster.test_notify_scripts.StartTests",
     "tests.cluster.test_pause.UnitTests",
+    "tests.cluster.test_peer_probes.AlarmTests",
     "tests.cluster.test_penalties.FailbackTests",
     "tests.cluster.test_process_faults.HookTests",
     "tests.cluster.test_process_faults.StallTests",

@@ -15,6 +15,8 @@ from typing import NamedTuple
 from twisted.trial.reporter import Reporter
 from twisted.trial.runner import TestLoader, TrialRunner
 
+from tests.suites import flatten
+
 # How many parts to cut from the end of a test's dotted name.
 LEVELS = {"module": 2, "class": 1, "test": 0}
 
@@ -77,7 +79,7 @@ def print_table(title, costs):
 
 
 def main():
-    """Run the tests and print the tables; return 1 if a test failed, or none ran."""
+    """Run the tests and print the tables; return 1 if a test failed."""
     parser = argparse.ArgumentParser(prog="python -m tests.suites.slowest", description=__doc__)
     parser.add_argument("names", nargs="+", help="suites, packages, modules, classes or tests")
     parser.add_argument("--top", type=int, default=20, help="rows per table (default: 20)")
@@ -86,12 +88,14 @@ def main():
         parser.error("--top must be at least 1")
 
     suite = TestLoader().loadByNames(args.names, recurse=True)
+    if not list(flatten(suite)):  # unlike the count, this includes failed imports
+        parser.error(f"found no tests in {', '.join(args.names)}")
     print(f"Measuring {suite.countTestCases()} tests, one at a time ...", flush=True)
     result = TrialRunner(CostReporter, logfile=os.devnull).run(suite)
     for level in LEVELS:
         print_table(level, ranked(result.costs, level)[: args.top])
     print_table("total", [total("without the imports", result.costs)])
-    return 0 if result.wasSuccessful() and result.testsRun else 1
+    return 0 if result.wasSuccessful() else 1
 
 
 if __name__ == "__main__":
