@@ -355,7 +355,7 @@ class ReviewTests(ServiceCase):
 class ChangeTests(ServiceCase):
     """The invariants judge the order and the exclusivity of the units."""
 
-    @sampled(CHANGES[::3] + CHANGES[1:8], [CHANGES[n] for n in (0, 2, 5, 7, 17)])
+    @sampled([*CHANGES[::3], *CHANGES[1:8], CHANGES[17]], [CHANGES[n] for n in (0, 2, 5, 7, 17)])
     def test_slow_release_precedes_the_acquisition_under_the_new_settings(self, changes):
         for change in changes:
             self.change(*change)
