@@ -66,7 +66,7 @@ class ThirdReleaseTests(Downgrade, DowngradeCase):
         self.restart("flip1", old=True)
         self.nodes.await_settled()
         self.nodes.kill("flip2")
-        self.nodes.await_settled(killed=["flip2"])
+        self.nodes.await_ready("flip", "flip1")  # they need not have noticed the kill
         output = self.flip("flip", "data", "add", "ip", ADDED, "--yes")
         assert_that(output, contains_string("Committed revision 2"))
         self.start("flip2", old=True)

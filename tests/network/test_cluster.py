@@ -8,6 +8,7 @@ import time
 from hamcrest import assert_that, equal_to, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.demo.scenario import PARTITION_TIME
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, LanCluster
@@ -80,7 +81,7 @@ class PartitionTests(LanTestCase):
                 10,
                 "no node has quorum",
             )
-            time.sleep(2)
+            time.sleep(PARTITION_TIME)
             for id in cluster.hosts:
                 assert_that(
                     cluster.addresses(id),
@@ -105,7 +106,7 @@ class PartitionTests(LanTestCase):
                 "no node has quorum",
             )
             cluster.client.run("ip", "neigh", "flush", "dev", cluster.client.interface)
-            time.sleep(1.5)
+            time.sleep(PARTITION_TIME)
             assert_that(cluster.client.neighbour(TWO), equal_to(None))
             for host in all_hosts:
                 cluster.lan.unplug(host, False)
