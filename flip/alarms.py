@@ -82,6 +82,7 @@ class AlarmCode(enum.StrEnum):
 
     # Data points
     UNSERVED = "unserved", CRITICAL, "See FAILED and WAITING in 'flip status' on each node"
+    SERVICE_DOWN = "service-down", CRITICAL, "Fix the service on its owner, or restore a standby"
     SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network, or remove the extra copy"
     UNIT_STRAY = "unit-stray", CRITICAL, "Stop the unit on this host"
     REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"

@@ -39,6 +39,7 @@ from flip.monitoring.local_moves import LocalMoves
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.status import data_status
 from flip.monitoring.unit_watch import Surveyor, UnitWatch
 from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
@@ -434,6 +435,8 @@ class Node(OrderedService):
                 view.claimants,
                 eligibility.reasons,
                 view.yielded,
+                last_passes=lambda system: self.parts.health.last_passes(system),
+                service=lambda: data_status(self.parts),
             ),
             lease_client=leases,
             lease_server=LeaseServer(reactor, transport, voter, journal.grant),

@@ -125,6 +125,8 @@ class HealthCheck:
     :param paused: returns whether the system has been paused at any time since the given one.
     :param role_checked: receives the system and the state of a role check; see `Roles.checked`.
     :ivar condition: the current state.
+    :ivar last_pass: when the service was last seen to work while the check counted as passing; None
+        if this run has not seen that.
     """
 
     def __init__(
@@ -145,6 +147,8 @@ class HealthCheck:
             fit=None, since=clock.seconds(), successes=0, failures=0, reason=""
         )
         self.check = check
+        self.last_pass: float | None = None
+        self._passes_in_pause = False  # whether all probes have succeeded since a void one
         self._system = system
         self._others_pass = others_pass
         self._role_checked = role_checked
@@ -284,6 +288,8 @@ class HealthCheck:
         """
         passes = problem is None
         is_new = before.differs_since is None
+        if is_new and before.fit:
+            self.last_pass = now
         waiting = self.condition._replace(differs_since=now if is_new else before.differs_since)
         due = waiting.changes_at(self.check)
         if at_once or due is None or due <= now:
@@ -336,8 +342,21 @@ class HealthCheck:
         # Schedule the next probe first, so that an exception below cannot stop the checks.
         elapsed = self._clock.seconds() - self._probe_began
         self._set_timer(self.check.interval - elapsed, self._start_probe)
-        if not self._void_if_paused(self._probe_began):
+        was_proven = self._is_proven
+        is_void = self._void_if_paused(self._probe_began)
+        self._passes_in_pause = error is None and (is_void or self._passes_in_pause)
+        if self.condition.fit is False and self._is_proven != was_proven:
+            self._update_eligibility()
+        if not is_void:
             self._judge(error)
+        if error is None and self.condition.fit:
+            self.last_pass = self._probe_began
+
+    @property
+    def _is_proven(self) -> bool:
+        """Whether a check that counts as failed has evidence that the service does not work."""
+        link_is_rising = self.condition.differs_since is not None
+        return not (self.condition.presumed or link_is_rising or self._passes_in_pause)
 
     def _probe_overdue(self) -> None:
         """Count a stuck probe as a failure, without starting another that would also hang."""
@@ -484,8 +503,10 @@ class HealthCheck:
         title = self.check.title
         if self.check.role:
             return "role", f"this node is primary: its {title} passes"
-        after = self._clock.seconds() - self.condition.since
-        again = "" if first else f" again, after {after:.1f} s"
+        again = "" if first else " again"
+        if not first and self.last_pass is not None:
+            seconds = self._clock.seconds() - self.last_pass
+            again += f", after a failure of up to {seconds:.1f} s"
         if was_eligible or not self._others_pass(self):  # the node's health does not change
             kind = None if first else "check-passed"
             return kind, f"the {title} passes{again}"
@@ -542,7 +563,9 @@ class HealthCheck:
         detailed = self.check.name or cause is ExclusionCause.LINK
         message = f"the {self.check.title} {state}" if detailed else None
         self._exclusion = Exclusion(self._system, cause, subject)
-        self._eligibility.add(cause, (self._system,), subject, message=message)
+        self._eligibility.add(
+            cause, (self._system,), subject, message=message, proven=self._is_proven
+        )
 
     def _withdraw(self, exclusion: Exclusion | None) -> None:
         if exclusion is not None:

@@ -161,6 +161,14 @@ class HealthChecks:
         """Return each check of a system with its state, in configuration order."""
         return [(runner.check, runner.condition) for runner in self._checks.get(system, ())]
 
+    def last_passes(self, system: str) -> list[float | None]:
+        """Return `HealthCheck.last_pass` of each check that excludes this node from a system."""
+        return [
+            runner.last_pass
+            for runner in self._checks.get(system, ())
+            if runner.condition.fit is False and runner.demotion is None
+        ]
+
     @property
     def conditions(self) -> Mapping[str, CheckResults]:
         """The state of the check that is in the worst state, by system."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
-from flip.monitoring import address_status, lease_status
+from flip.monitoring import address_status, lease_status, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.shutdown import RetryPolicy
 from flip.wire.claims import Phase
@@ -18,6 +18,7 @@ RELEASE_FAILURES = 3  # consecutive failures of a `down` hook that raise an alar
 
 def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield an alarm for each condition that holds now."""
+    yield from service_alarms.alarms(node)
     yield from _configuration(node)
     yield from _eligibility(node)
     yield from _membership(node)

@@ -90,6 +90,10 @@ class AlarmRegistry:
         """Return whether a component has reported an alarm with one of these codes."""
         return any(code in codes for code, _ in self._reported)
 
+    def published(self, code: AlarmCode) -> list[str]:
+        """Return the subjects of the alarms with this code whose end is not recorded yet."""
+        return [alarm.subject for alarm in self._published.values() if alarm.code is code]
+
     def active(self) -> list[Alarm]:
         """Return the active alarms; more than `LISTED` with one code are summarized as a count."""
         by_code = defaultdict[AlarmCode, list[Alarm]](list)

@@ -42,6 +42,7 @@ class OwnerLoss:
     :ivar reported: whether the `unserved` event has been recorded.
     :ivar released: whether this node was the owner and has recorded the `released` event.
     :ivar began: when the owner started the release, if this node saw that.
+    :ivar outage_start: the earliest time at which clients may have lost them; None if unknown.
     """
 
     owner: str
@@ -51,6 +52,14 @@ class OwnerLoss:
     reported: bool = False
     released: bool = False
     began: float = _NEVER
+    outage_start: float | None = None
+
+    @property
+    def noticed(self) -> float | None:
+        """Since when this node knows that the owner does not serve them; None if it does not."""
+        if self.began > _NEVER:
+            return self.began
+        return None if self.since == STILL_HELD else self.since
 
 
 class HandoversMemory(Memory, frozen=True):
@@ -186,7 +195,7 @@ class Handovers:
         )
 
     def _moving(self, system: System, cutoff: float) -> dict[str, str | None]:
-        """Return the data points that were added, or released as planned, after `cutoff`.
+        """Return the data points that were added, or began a planned step, after `cutoff`.
 
         The value is the previous owner if the data point should go to a different node, else None.
         """
@@ -195,14 +204,19 @@ class Handovers:
         for datum, loss in self._losses.get(system.name, {}).items():
             moving.pop(datum, None)  # it has had an owner, so only its loss counts
             reason = _reason(loss)
-            if loss.since is None or loss.since == STILL_HELD:
-                continue  # it ended at an unknown time, or has not ended
-            if loss.since > cutoff and reason in PLANNED:
-                moving[datum] = None if reason in REQUESTED else loss.owner
+            is_releasing = loss.since == STILL_HELD
+            step_began = self._began(system.name, datum, loss) if is_releasing else loss.since
+            if step_began is None or step_began <= cutoff:
+                continue
+            # A release that continues after a graceful restart has no cause.
+            if reason is None or reason in REQUESTED:
+                moving[datum] = None
+            elif reason in PLANNED:
+                moving[datum] = loss.owner
         return moving
 
     def _releases(self, system: System, cutoff: float) -> tuple[dict[str, str], set[str]]:
-        """Return the owners that serve while they release, by data point, and the late releases."""
+        """Return `Transitions.releasing`, and the late releases."""
         releasing = {}
         overdue = set()
         for datum, loss in self._losses.get(system.name, {}).items():

@@ -46,7 +46,7 @@ class Cause(NamedTuple):
 
 
 VACANT = Cause("vacant", "no previous owner")
-RECOMPUTED = Cause("division", "the placement was recomputed")
+RECOMPUTED = Cause("division", "the cause is unknown to this node")
 ISOLATED = Cause("isolated", "this node lost quorum")
 REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
@@ -195,7 +195,7 @@ class MoveCauses:
         if after.status in (Status.LEAVING, Status.LEFT):
             return _stopped(member)
         if before is not None and before.boot != after.boot:
-            return Cause("restarted", f"{member} restarted")
+            return restarted(member)
         state = state_without_setting(after, system)
         if state in STATE_CAUSES:
             return self._ineligibility(after, system, state)
@@ -210,6 +210,10 @@ class MoveCauses:
             # fit last, but the penalty is the cause.
             return self._recent_demotion(member, system) or latest
         return latest
+
+    def is_demotion(self, cause: Cause) -> bool:
+        """Return whether a cause is the rise of a penalty that still applies."""
+        return any(cause == demotion for _, demotion in self._demotions.values())
 
     def _recent_demotion(self, member: str, system: str) -> Cause | None:
         """Return the rise in a member's penalty within the last `RECENT` seconds, if any."""
@@ -301,6 +305,11 @@ def _absence(change: Change) -> Cause:
         named = VOTERS_NAMED - 1  # the count takes the last place
         voters[named:] = [f"{len(voters) - named} others"]
     return Cause("down", f"{member} is down (unreachable from {', '.join(voters)})")
+
+
+def restarted(member: str) -> Cause:
+    """Return the cause for what a member's previous run has left behind."""
+    return Cause("restarted", f"{member} restarted after an unclean end of unknown cause")
 
 
 def _stopped(member: str) -> Cause:

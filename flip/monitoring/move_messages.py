@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from constantly import NamedConstant
+from twisted.logger import LogLevel
+
 from flip.journal.journal import Event, EventDetails
 from flip.log import few
-from flip.monitoring.move_causes import REANNOUNCED
+from flip.monitoring.handovers import PLANNED, REQUESTED
+from flip.monitoring.move_causes import REANNOUNCED, VACANT
 
 TAKEN = "taken"
 RELEASED = "released"
 UNSERVED = "unserved"
-SHORTEST = 0.05  # seconds; a message omits a shorter time without an owner
+SHORTEST = 0.05  # seconds; a message omits a shorter time without service
 NAMED = 5  # data points that a message lists
+ROUTINE = PLANNED | {VACANT.reason, REANNOUNCED.reason}  # the reasons that show no failure
 
 
 def is_takeover(event: Event) -> bool:
@@ -18,22 +23,43 @@ def is_takeover(event: Event) -> bool:
     return event.kind == TAKEN and event.about.reason != REANNOUNCED.reason
 
 
-def message(kind: str, about: EventDetails, cause: str) -> str:
-    """Describe a move event."""
-    return f"{about.system}: {_TEXTS[kind](about)}: {cause}"
+def log_level(kind: str, about: EventDetails, *, is_demotion: bool) -> NamedConstant:
+    """Return the level of a move event: an outage is critical, and an unplanned move a warning.
+
+    :param is_demotion: whether the cause is a failing check that has a penalty.
+    """
+    if kind == UNSERVED:
+        return LogLevel.critical
+    is_repair = about.source == about.target and about.reason in PLANNED - REQUESTED
+    if is_demotion or is_repair or about.reason not in ROUTINE:
+        return LogLevel.warn
+    return LogLevel.info
+
+
+def message(kind: str, about: EventDetails, cause: str, *, verifies: bool = False) -> str:
+    """Describe a move event.
+
+    :param verifies: whether the system verifies each start, which a `taken` event does not await.
+    """
+    gap = _gap(about, verifies=verifies) if kind == TAKEN else ""
+    return f"{about.system}: {_TEXTS[kind](about)}{gap}: {cause}"
+
+
+def _gap(about: EventDetails, *, verifies: bool) -> str:
+    if about.unserved is None or about.unserved < SHORTEST:
+        return ""
+    rest = ", plus any time until it passes verification" if verifies else ""
+    return f" after up to {about.unserved:.1f} s without service{rest}"
 
 
 def _taken(about: EventDetails) -> str:
     data = _named(about)
-    gap = ""
-    if about.unserved is not None and about.unserved >= SHORTEST:
-        gap = f" after up to {about.unserved:.1f} s without an owner"
     if about.source is None:
         return f"{about.target} acquired {data}"
     if about.source == about.target:
         verb = "re-announced" if about.reason == REANNOUNCED.reason else "reacquired"
-        return f"{about.target} {verb} {data}{gap}"
-    return f"{data} moved from {about.source} to {about.target}{gap}"
+        return f"{about.target} {verb} {data}"
+    return f"{data} moved from {about.source} to {about.target}"
 
 
 def _released(about: EventDetails) -> str:
@@ -42,7 +68,8 @@ def _released(about: EventDetails) -> str:
 
 
 def _unserved(about: EventDetails) -> str:
-    return f"{_named(about)} unserved for {about.unserved:.0f} s (last owner: {about.source})"
+    data = _named(about)
+    return f"{data} unserved for {about.unserved:.0f} s or more (last owner: {about.source})"
 
 
 def _named(about: EventDetails) -> str:

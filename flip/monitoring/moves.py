@@ -1,4 +1,4 @@
-"""Move events: a data point's previous and new owner, the cause, and the time without an owner.
+"""Move events: a data point's previous and new owner, the cause, and the length of the outage.
 
 Every node reports every move once, based on the gossiped claims, because a failed node cannot
 report its own. Moves with the same source, target and cause at about the same time are merged into
@@ -20,7 +20,10 @@ states:
     overtaken  the same, with `taken`    the owner loses its claim        steady      taken
                                          the second member gives it up    steady      released
     vacant     `since` is a time, or     a member acquires it             steady      taken
-               None if that is unknown   `LATE` seconds pass after that   vacant      unserved
+               None if that is unknown
+
+A data point that is releasing or vacant for `LATE` seconds gets an `unserved` event, unless the
+health verdict counts it as a planned move.
 
 `_arrived` handles the acquisitions, `_lost` the lost claims, and `_phase_changed` the other
 changes. A replica, or a data point that is no longer configured, is never vacant: it is reported as
@@ -36,6 +39,7 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import NamedTuple, TypeVar
 
 from msgspec import structs
@@ -48,8 +52,18 @@ from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
 from flip.monitoring.handovers import REQUESTED, STILL_HELD, Handovers, OwnerLoss
-from flip.monitoring.move_causes import REANNOUNCED, RECOMPUTED, Cause, FailbackWaits, MoveCauses
-from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, message
+from flip.monitoring.move_causes import (
+    REANNOUNCED,
+    RECOMPUTED,
+    Cause,
+    FailbackWaits,
+    MoveCauses,
+    restarted,
+)
+from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, log_level, message
+from flip.monitoring.outage_starts import LastPasses, OutageStarts, has_fault
+from flip.monitoring.problems import with_shortages
+from flip.monitoring.status_types import DataStatus
 from flip.observers import call_each
 from flip.timers import Timers
 from flip.wire.claims import Phase, differing
@@ -57,7 +71,7 @@ from flip.wire.messages import Status
 
 GATHER = 1.0  # seconds to wait for similar moves, in total
 PAUSE = 0.1  # seconds between two checks for similar moves
-LATE = 5.0  # seconds without an owner before an `unserved` event
+LATE = 5.0  # seconds without service before an `unserved` event
 
 T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
@@ -92,6 +106,8 @@ class MoveTracker:
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :param yielded: a live view of the systems and data points that this node leaves to its only
         peer, which proves that it serves them although gossip fails (R12).
+    :param last_passes: see `HealthChecks.last_passes`.
+    :param service: returns the health verdict's state of each system.
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
     :ivar last_claims: the last known claims of each member whose current ones are unknown.
@@ -106,6 +122,8 @@ class MoveTracker:
         holders: Holders,
         own: Callable[[str], str | None],
         yielded: Collection[tuple[str, str]] = (),
+        last_passes: LastPasses = lambda system: (),
+        service: Callable[[], Mapping[str, DataStatus]] = dict,
     ) -> None:
         self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
@@ -119,7 +137,9 @@ class MoveTracker:
         waits = FailbackWaits(membership.roster, self._config)
         self._causes = MoveCauses(config.id, clock.seconds, own, waits)
         self.last_claims: dict[str, Claims] = {}
-        self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
+        self._starts = OutageStarts(self._config, clock.seconds, membership, last_passes)
+        self._service = service
+        self._abandoned: set[tuple[str, str]] = set()  # by the previous run, and not held since
         # By system and data point. Data points that are lost together share one `OwnerLoss`.
         self._losses: defaultdict[str, dict[str, OwnerLoss]] = defaultdict(dict)
         self.handovers = Handovers(config, clock, self._losses)
@@ -129,13 +149,14 @@ class MoveTracker:
 
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""
-        cause = Cause("restarted", f"{self._me} restarted")
-        lost_in_restart = OwnerLoss(self._me, cause, since=None)
+        lost_in_restart = OwnerLoss(self._me, restarted(self._me), since=None)
         claims = self._membership.own.claims
         now = self._clock.seconds()
         for held in self._journal.held():
             phase = claims.get(held.system, {}).get(held.datum)
             was_lost = held.phase is Phase.HELD and phase is not Phase.HELD
+            if phase not in (Phase.HELD, Phase.RELEASING):
+                self._abandoned.add((held.system, held.datum))
             if phase is Phase.RELEASING:  # continued after a graceful restart
                 self._store_loss(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
             elif was_lost and self._has_one_owner(held.system):
@@ -175,12 +196,17 @@ class MoveTracker:
 
         :param members: the data point of each member.
         """
-        losses = map(self._losses[system].get, members.values())
-        causes = [loss.cause if loss else None for loss in losses]
+        causes = [self._release_cause(system, datum) for datum in members.values()]
         for cause, part in _grouped(list(members), causes):
             data = tuple(dict.fromkeys(members[member] for member in part))
             about = EventDetails(system, data, self._me, members=tuple(part))
-            self._record(RELEASED, about, cause or self._causes.of_placement(system))
+            self._record(RELEASED, about, cause)
+
+    def _release_cause(self, system: str, datum: str) -> Cause:
+        if (system, datum) in self._abandoned:
+            return restarted(self._me)
+        loss = self._losses[system].get(datum)
+        return loss.cause if loss and loss.cause else self._causes.of_placement(system)
 
     def report_kept(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node announced resources again."""
@@ -191,11 +217,7 @@ class MoveTracker:
     def _changed(self, change: Change) -> None:
         if self._timers.stopped:
             return
-        member = change.member
-        if change.state is State.ALIVE:
-            self._suspected_at.pop(member, None)
-        elif change.state_before is State.ALIVE:
-            self._suspected_at[member] = self._clock.seconds()
+        self._starts.learn(change)
         self._causes.learn(change)
         self.handovers.learn(change)
         before, after = self._known_claims(change)
@@ -231,9 +253,18 @@ class MoveTracker:
             for loss, data in _grouped(changed, list(map(losses.get, changed))):
                 was_releasing = old is Phase.RELEASING and _is_releasing(change.member, loss)
                 if new is Phase.HELD and not was_releasing:
+                    if loss is not None and not self._ends_outage(change, system, loss, old):
+                        loss = replace(loss, outage_start=None)
                     self._arrived(change, system, data, loss, was_known=before is not None)
                 else:
                     self._phase_changed(change, system, data, loss, old, new)
+
+    def _ends_outage(self, change: Change, system: str, loss: OwnerLoss, old: Phase | None) -> bool:
+        """Return whether an acquisition is known to have restored the service just now."""
+        if loss.outage_start is None or has_fault(change.record, system):
+            return False
+        is_fresh = change.member == self._me or old is Phase.TAKING
+        return is_fresh or self._starts.has_watched_since(loss.outage_start)
 
     def _first_seen(self, change: Change, claims: Claims) -> None:
         """Handle the requested releases that a member began before this node started."""
@@ -281,7 +312,10 @@ class MoveTracker:
 
     def _release_began(self, change: Change, system: str, data: Sequence[str]) -> None:
         cause = self._causes.of_loss(change, system)
-        self._store_loss(system, data, OwnerLoss(change.member, cause, began=self._clock.seconds()))
+        start = self._starts.of(change, system, data)
+        loss = OwnerLoss(change.member, cause, began=self._clock.seconds(), outage_start=start)
+        self._store_loss(system, data, loss)
+        self._timers.ensure(LATE, self._report_unserved)
 
     def _second_owner_gave_up(
         self, member: str, system: str, data: Sequence[str], loss: OwnerLoss
@@ -306,12 +340,15 @@ class MoveTracker:
         """
         member = change.member
         now = self._clock.seconds()
+        self._starts.acquired(member, system)
+        if member == self._me:
+            self._abandoned.difference_update((system, datum) for datum in data)
         if loss is not None and loss.since == STILL_HELD:
             # The update with the previous owner's release has not arrived yet.
             self._store_loss(system, data, replace(loss, taken=(member, now)))
         elif loss is not None:
             self._forget(system, data)
-            unserved = None if loss.since is None else now - loss.since
+            unserved = None if loss.outage_start is None else now - loss.outage_start
             self._note(
                 TAKEN, system, data, loss.cause, source=loss.owner, target=member, unserved=unserved
             )
@@ -336,11 +373,16 @@ class MoveTracker:
         cause = loss.cause if loss is not None and loss.owner == member else None
         if cause is None or not change.state.present:
             cause = self._causes.of_loss(change, system)
+        # What is known about the release, if this node saw it begin.
+        release = loss if loss and loss.owner == member and loss.began > -math.inf else None
+        start = release.outage_start if release else self._starts.of(change, system, data)
         data = self._end_final_releases(member, system, data, cause)
         if loss is not None and loss.taken is not None:  # the acquisition has arrived first
             self._forget(system, data)
             target, at = loss.taken
-            unserved = None if since is None else max(0.0, at - since)
+            unserved = None
+            if start is not None and self._starts.has_watched_since(start):
+                unserved = max(0.0, at - start)
             self._note(TAKEN, system, data, cause, source=member, target=target, unserved=unserved)
         elif data:
             # Without quorum this node learns of the next owner too late, if at all.
@@ -348,7 +390,8 @@ class MoveTracker:
             if alone:
                 cause = self._causes.of_lone_release(change, system)
                 self._note(RELEASED, system, data, cause, source=member, target=None)
-            self._store_loss(system, data, OwnerLoss(member, cause, since, released=alone))
+            known = release or OwnerLoss(member, cause, outage_start=start)
+            self._store_loss(system, data, replace(known, cause=cause, since=since, released=alone))
             self._timers.ensure(LATE, self._report_unserved)
             self._attribute_yielded(system, data)
 
@@ -408,20 +451,13 @@ class MoveTracker:
 
     def _since(self, change: Change) -> float | None:
         """Estimate when a member last held its data points; return None if it has restarted."""
-        member = change.member
-        now = self._clock.seconds()
         before = change.record_before
         after = change.record
         if change.state is State.DOWN:
-            heard = self._membership.quorum_tracker.last_any_ack.get(member, -math.inf)
-            # In a large cluster the last direct contact may be old. The failed probe that raised
-            # the suspicion then gives a tighter bound.
-            config = self._config.current
-            probed = config.ping_timeout + config.gossip_interval
-            return max(heard, self._suspected_at.get(member, now) - probed)
+            return self._starts.last_contact(change.member)
         if before is not None and after is not None and before.boot != after.boot:
             return None
-        return now
+        return self._clock.seconds()
 
     def _owners(self, system: str, data: Sequence[str], acquirer: str) -> list[str | None]:
         """Return each data point's current owner other than `acquirer`, or None if it has none."""
@@ -449,32 +485,35 @@ class MoveTracker:
         return configured.points if configured is not None else ()
 
     def _report_unserved(self) -> None:
-        """Report the data points that have had no owner for at least `LATE` seconds."""
+        """Report the data points that have been unserved for at least `LATE` seconds."""
         now = self._clock.seconds()
+        service = cache(self._service)
         again = False
         for system, losses in self._losses.items():
             ended = [datum for datum, loss in losses.items() if loss.since != STILL_HELD]
             self._attribute_yielded(system, ended)
             for loss, data in _grouped(list(losses), list(losses.values())):
-                if loss.reported or loss.since is None or loss.since == STILL_HELD:
+                noticed = loss.noticed
+                if loss.reported or noticed is None:
                     continue
-                if loss.since > now - LATE or not self._membership.has_quorum:
-                    again = True
-                    continue
-                self._store_loss(system, data, replace(loss, reported=True))
-                duration = now - loss.since
-                self._note(
-                    UNSERVED,
-                    system,
-                    data,
-                    loss.cause,
-                    source=loss.owner,
-                    target=None,
-                    unserved=duration,
-                )
+                is_due = noticed + LATE <= now and self._membership.has_quorum
+                unserved = _unexcused(service().get(system), loss, data) if is_due else []
+                again = again or len(unserved) < len(data)
+                if unserved:
+                    self._note_unserved(system, unserved, loss, noticed)
         self._flush()
         if again:
             self._timers.start(LATE, self._report_unserved)
+
+    def _note_unserved(
+        self, system: str, data: Sequence[str], loss: OwnerLoss, noticed: float
+    ) -> None:
+        self._store_loss(system, data, replace(loss, reported=True))
+        start = noticed if loss.outage_start is None else loss.outage_start
+        seconds = self._clock.seconds() - start
+        self._note(
+            UNSERVED, system, data, loss.cause, source=loss.owner, target=None, unserved=seconds
+        )
 
     def _note(
         self,
@@ -491,16 +530,18 @@ class MoveTracker:
 
         :param source: the previous owner, if there was one.
         :param target: the new owner, or the one that remains after a split brain.
-        :param unserved: the seconds without an owner, if known.
+        :param unserved: the seconds without service, if known.
         """
         if kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
         key = _Key(kind, system, source, target, cause or RECOMPUTED)
-        move = self._gathering.setdefault(key, _Move())
+        move = self._gathering.setdefault(key, _Move(unserved=unserved))
         move.data += data
-        if unserved is not None:
-            move.unserved = max(unserved, move.unserved or 0.0)
+        if unserved is None or move.unserved is None:
+            move.unserved = None
+        else:
+            move.unserved = max(unserved, move.unserved)
 
     def _flush_soon(self) -> None:
         """Record the pending events now, unless similar moves are expected shortly."""
@@ -542,12 +583,15 @@ class MoveTracker:
         moves = self._gathering
         self._gathering = {}
         self._gathered = 0.0
+        service = cache(self._service)
         for (kind, system, source, target, cause), move in moves.items():
             data = tuple(move.data)
             members = self._members(system, move.data)
             about = EventDetails(
                 system, data, source, target, unserved=move.unserved, members=members
             )
+            if kind == UNSERVED and system in service():
+                cause = cause._replace(text=with_shortages(cause.text, service()[system]))
             self._record(kind, about, cause)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
@@ -565,9 +609,10 @@ class MoveTracker:
         # An event lists the members only if they differ from the data points.
         members = () if about.members == about.data else about.members
         about = structs.replace(about, reason=cause.reason, members=members)
-        text = message(kind, about, cause.text)
-        log = _log.warn if kind == UNSERVED else _log.info
-        log("{text}", text=text)
+        system = self._config.current.systems.get(about.system or "")
+        text = message(kind, about, cause.text, verifies=bool(system and system.confirms_starts))
+        level = log_level(kind, about, is_demotion=self._causes.is_demotion(cause))
+        _log.emit(level, "{text}", text=text)
         is_coalescing = bool(self._membership.backoff())  # this node lags, or its cluster starts
         self._journal.note_event(kind, text, about, defer=is_coalescing)
         call_each(self.observers, kind, about)
@@ -596,6 +641,15 @@ def _grouped(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Seque
         return
     for shared in distinct:
         yield shared, [datum for datum, mark in zip(data, marks, strict=True) if mark == shared]
+
+
+def _unexcused(service: DataStatus | None, loss: OwnerLoss, data: Sequence[str]) -> list[str]:
+    """Return the data points of a loss that count as an outage, given the verdict's `service`."""
+    if loss.since == STILL_HELD:
+        unserved = set(service["unserved"] if service else ())
+        return [datum for datum in data if datum in unserved]
+    moving = set(service.get("moving", ()) if service else ())
+    return [datum for datum in data if datum not in moving]
 
 
 def _is_releasing(member: str, loss: OwnerLoss | None) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -190,14 +190,29 @@ class Outlook:
         chosen = self._candidates(system)
         name = system.name
         if chosen.nobody_fit or self._are_all_hindered(chosen.servers, name):
-            text = f"{name}: if {self._lost} fails, no node can serve it"
-            return Alarm(AlarmCode.NO_STANDBY, _because(text, self._unable(system)), name, name)
+            text = f"{name}: if {self._lost} fails, no healthy node remains to take over"
+            causes = self._unable(system, omitted=[self._lost])
+            return Alarm(AlarmCode.NO_STANDBY, _because(text, causes), name, name)
         if self._needs_no_failover(system, chosen):
             return None
         owners = self._next_owners(system, chosen)
         if not (owners <= self._quorate and self._detects_loss()):
             return self._quorum_risk()
         return self._voter_risk(system, owners) if system.exclusive else None
+
+    def shortages(self, system: System, omitted: Container[str | None]) -> list[str]:
+        """Describe the servers that cannot serve a system, and the lease voters that it lacks.
+
+        :param omitted: the servers that need no description.
+        """
+        found = list(self._unable(system, omitted))
+        working = self._working_voters(system)
+        needed = majority(len(system.voters))
+        if system.exclusive and len(working) < needed:
+            lacking = few([id for id in system.voters if id not in working], NAMED)
+            required = portion(needed, len(system.voters), "voter")
+            found.insert(0, f"a lease needs {required} and gets no grant from {lacking}")
+        return found
 
     def _are_all_hindered(self, servers: Iterable[str], system: str) -> bool:
         """Return whether each of these servers has a host setting that harms a system's VIPs."""
@@ -242,17 +257,20 @@ class Outlook:
 
     def _fewest_voters(self, system: System, owners: set[str]) -> int:
         """Return how many working lease voters the worst connected of `owners` reaches."""
-        running = self.running
-        voters = {
-            id for id in system.voters if id in running and not running[id].impairments.no_grants
-        }
+        voters = self._working_voters(system)
         return min(len(voters.difference(self._cut.get(id, ()))) for id in owners)
 
-    def _unable(self, system: System) -> Iterator[str]:
-        """Yield why each remaining server of a system cannot serve it."""
+    def _working_voters(self, system: System) -> set[str]:
+        running = self.running
+        return {
+            id for id in system.voters if id in running and not running[id].impairments.no_grants
+        }
+
+    def _unable(self, system: System, omitted: Container[str | None]) -> Iterator[str]:
+        """Yield why each server of a system that is not `omitted` cannot serve it."""
         for id, host in self.hosts.items():
             server = self._config.servers.get(id) or self._configured.servers.get(id)
-            if id == self._lost or server is None or system.name not in server.systems:
+            if id in omitted or server is None or system.name not in server.systems:
                 continue
             if host.absence is not None:
                 yield f"{id} {host.absence}"

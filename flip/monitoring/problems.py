@@ -49,6 +49,17 @@ KINDS: Mapping[str, str] = {
 }
 # The alarms of a node that its peers do not accept.
 IGNORED_BY_PEERS = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED, AlarmCode.KEY_REVOKED)
+# The alarms that lead those of their severity, in order. A node without gossip or quorum cannot
+# tell what its peers serve, so those causes come before the outages.
+FIRST: Sequence[str] = (
+    *IGNORED_BY_PEERS,
+    AlarmCode.ADDRESS_YIELDED,
+    AlarmCode.NO_QUORUM,
+    AlarmCode.UNSERVED,
+    AlarmCode.SERVICE_DOWN,
+    AlarmCode.ADDRESS_UNANSWERED,
+    AlarmCode.PRIMARY_SILENT,
+)
 # These already explain why a system's hooks fail or the node is not eligible for it.
 ROOT_CAUSES = (
     AlarmCode.QUARANTINED,
@@ -118,9 +129,23 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
         )
         for alarm in alarms
     ]
-    # A node without gossip sees its peers as down, so that cause comes before its effects.
-    causes = {*IGNORED_BY_PEERS, AlarmCode.ADDRESS_YIELDED}
-    return sorted(problems, key=lambda problem: (-problem.severity, problem.code not in causes))
+    return sorted(problems, key=lambda problem: (-problem.severity, _rank(problem)))
+
+
+def _rank(problem: NodeProblem) -> int:
+    return FIRST.index(problem.code) if problem.code in FIRST else len(FIRST)
+
+
+def failing_data(system: DataStatus) -> list[str]:
+    """Return the data points that have an owner, but whose service works on no node."""
+    by_owner = system.get("failing", {})
+    return list(dict.fromkeys(datum for data in by_owner.values() for datum in data))
+
+
+def with_shortages(text: str, system: DataStatus) -> str:
+    """Add the servers and voters that a system lacks to the report of its outage."""
+    shortages = [shortage for shortage in system.get("shortages", ()) if shortage not in text]
+    return f"{text}; {few(shortages, NAMED)}" if shortages else text
 
 
 def severity(found: Sequence[NodeProblem]) -> Severity:
@@ -137,7 +162,7 @@ def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
     served = f", {all_of(points, 'data point')} served" if points else ""
     if moving := sum(len(system.get("moving", ())) for system in data):
         rest = ", the rest served" if moving < points else ""
-        served = f", {portion(moving, points, 'data point')} being handed over{rest}"
+        served = f", {portion(moving, points, 'data point')} in a planned move{rest}"
     nodes = portion(online_count(status), len(status["members"]), "node")
     drained = [
         id
@@ -236,9 +261,13 @@ def _no_quorum(status: NodeStatus) -> Alarm:
     if not missing or reached >= needed:
         text = "no quorum: this node acquires no resources until it has fresh responses from peers"
         return Alarm(AlarmCode.NO_QUORUM, text)
+    witness = status.get("witness")
+    lacking = few(missing, NAMED)
+    if witness is not None and not witness["reached"]:
+        lacking += " and the witness"
     text = (
         f"no quorum: {reached} of {total} nodes reachable including this one, {needed}"
-        " required. This node acquires no resources"
+        f" required; missing: {lacking}. This node acquires no resources"
     )
     lost = "it is" if len(missing) == 1 else "they are"
     hint = _never_seen(status, missing)
@@ -363,7 +392,8 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
         f"{id} is still starting or restarting {few(data, NAMED)}{other_cause}"
         for id, data in starting.items()
     )
-    alarm = Alarm(AlarmCode.UNSERVED, f"{name}: {'; '.join(parts)}", name, name)
+    text = with_shortages(f"{name}: {'; '.join(parts)}", system)
+    alarm = Alarm(AlarmCode.UNSERVED, text, name, name)
     action = _unserved_remedy(blocked=list(blocked), hindered=list(held), starting=list(starting))
     return alarm if action is None else alarm._replace(action=action)
 

@@ -27,6 +27,7 @@ from flip.monitoring.problems import find_problems
 from flip.monitoring.status_types import (
     Check,
     Claimed,
+    DataStatus,
     DeviceStatus,
     GuardStatus,
     MemberStatus,
@@ -34,7 +35,7 @@ from flip.monitoring.status_types import (
     SystemStatus,
     WitnessStatus,
 )
-from flip.monitoring.verdict import Assessment, ServerView, verdict
+from flip.monitoring.verdict import Assessment, ServerView, Transitions, service, verdict
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
@@ -110,12 +111,34 @@ def status(node: NodeParts) -> NodeStatus:
 
 def availability(node: NodeParts) -> Availability:
     """Judge the cluster as this node sees it."""
-    config = node.config
-    absent = []
-    alarm = None if node.consensus is None else node.consensus.alarm
-    if alarm is not None and alarm.code is AlarmCode.NODE_REMOVED:
-        # Its former peers tell it nothing.
+    if _is_removed(node):
         return Availability(Assessment(data={}, risks=[]), absent=[])
+    configured, hosts = _servers(node)
+    assessment = verdict(node.config, configured, hosts, _transitions(node))
+    _omit_removed(node, assessment.data)
+    absent = [id for id in hosts if id not in node.membership.roster]
+    return Availability(assessment, absent)
+
+
+def data_status(node: NodeParts) -> dict[str, DataStatus]:
+    """Return what is served, without the cost of judging the loss of each host."""
+    if _is_removed(node):
+        return {}
+    configured, hosts = _servers(node)
+    data = service(node.config, configured, hosts, _transitions(node))
+    _omit_removed(node, data)
+    return data
+
+
+def _is_removed(node: NodeParts) -> bool:
+    """Return whether this node was removed, so that its former peers tell it nothing."""
+    alarm = None if node.consensus is None else node.consensus.alarm
+    return alarm is not None and alarm.code is AlarmCode.NODE_REMOVED
+
+
+def _servers(node: NodeParts) -> tuple[Layout, dict[str, ServerView]]:
+    """Return the configuration as written, and what is known of each of its servers."""
+    config = node.config
     hosts = {member.id: server_view(node, member) for member in node.membership.roster}
     configured = Layout(dict(config.servers), dict(config.systems))
     revision = None if node.consensus is None else node.consensus.revision
@@ -125,15 +148,18 @@ def availability(node: NodeParts) -> Availability:
         hosts |= dict.fromkeys(absent, ServerView(absence="is absent"))
         if absent:
             configured = layout(revision.file)
-    transitions = {name: node.moves.handovers.of(system) for name, system in config.systems.items()}
-    assessment = verdict(config, configured, hosts, transitions)
-    # A data point that a later revision has removed is not meant to be served.
+    return configured, hosts
+
+
+def _transitions(node: NodeParts) -> dict[str, Transitions]:
+    return {name: node.moves.handovers.of(system) for name, system in node.config.systems.items()}
+
+
+def _omit_removed(node: NodeParts, data: Mapping[str, DataStatus]) -> None:
+    """Omit the data points that a later revision has removed, which are not meant to be served."""
     is_removed = node.reconciler.cluster_view.newest.is_removed
-    for name, service in assessment.data.items():
-        service["unserved"] = [
-            datum for datum in service["unserved"] if not is_removed(name, datum)
-        ]
-    return Availability(assessment, absent)
+    for name, system in data.items():
+        system["unserved"] = [datum for datum in system["unserved"] if not is_removed(name, datum)]
 
 
 def server_view(node: NodeParts, member: Member) -> ServerView:

@@ -214,11 +214,13 @@ class DataStatus(TypedDict):
     unserved: list[str]  # data points that no node serves, except those in `moving`
     twice: list[str]  # single-owner data points with several owners (split brain)
     unreleased: NotRequired[dict[str, list[str]]]  # by node: those of `twice` that it may have
-    moving: NotRequired[list[str]]  # between two owners, in a planned move that is on schedule
+    moving: NotRequired[list[str]]  # stopping or starting, in a planned move that is on schedule
     incomplete: NotRequired[dict[str, list[str]]]  # by node: the replicas that it is missing
     hindered: NotRequired[dict[str, list[str]]]  # by node: `unserved` only for its host setting
     blocked: NotRequired[dict[str, list[str]]]  # by node: `unserved` for an address conflict
     starting: NotRequired[dict[str, list[str]]]  # by node: `unserved` until its start succeeds
+    failing: NotRequired[dict[str, list[str]]]  # by owner: held, but its health check fails
+    shortages: NotRequired[list[str]]  # during an outage: the servers and voters that are lacking
 
 
 class TroubleFields(TypedDict):

@@ -5,6 +5,7 @@ served after the loss of any one host? The placement and the quorum rules are th
 
 `_service` answers the first two, and `Outlook.obstacle` the third. A *gap* is a data point that no
 host serves: it is *moving* during a planned handover that is on schedule, and otherwise *unserved*.
+A gap begins with the release. A *failing* data point has an owner whose health check fails.
 The *defects* of a host are the faults that it reports and that its claims do not show
 (`flip.wire.impairments.Defects`).
 """
@@ -29,6 +30,7 @@ from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
     ExclusionCause,
+    has_failing_check,
     is_excluded_by_setting,
 )
 from flip.wire.impairments import Impairments, Point
@@ -37,10 +39,10 @@ from flip.wire.impairments import Impairments, Point
 class Transitions(NamedTuple):
     """The changes under way in one system; all but `overdue` are on schedule.
 
-    :ivar moving: the data points that were released or added. If the placement was the reason, the
+    :ivar moving: the data points that are released or added. If the placement was the reason, the
         value is the previous owner, whose acquisition would be a repair instead.
-    :ivar releasing: the owners that have started a release, and serve until it ends. Any other
-        releasing claim is the cleanup after a failed `alive` or an earlier run.
+    :ivar releasing: the owners that have started a release, and may still have the resource. Any
+        other releasing claim is the cleanup after a failed `alive` or an earlier run.
     :ivar overtaken: the data points for which news of a release may still be on its way.
     :ivar arriving: the nodes that have just become active or eligible, or been reconfigured.
     :ivar reconfigured: whether the system's configuration has just changed.
@@ -80,14 +82,7 @@ def verdict(
     :param configured: the configuration as written, which also has servers that are not members.
     :param hosts: the servers of both.
     """
-    # An outdated configuration (R7) counts only as a risk, not against the present service.
-    current = Outlook(config, configured, hosts, ignore_outdated=True)
-    data = {
-        name: _service(
-            current, config.systems.get(name, system), transitions.get(name, Transitions())
-        )
-        for name, system in {**configured.systems, **config.systems}.items()
-    }
+    data = service(config, configured, hosts, transitions)
     # A system with a single server is not meant to survive its loss.
     redundant = [
         system
@@ -98,7 +93,8 @@ def verdict(
     # While a configuration is being activated, the outdated nodes are about to follow.
     activating = any(changes.activating for changes in transitions.values())
     # Owners first: a message about the loss of an idle host would be less helpful.
-    order = sorted(current.running, key=lambda id: not any(hosts[id].claims.values()))
+    running = (id for id in config.servers if hosts[id].absence is None)
+    order = sorted(running, key=lambda id: not any(hosts[id].claims.values()))
     if redundant:
         for lost in order:
             after = Outlook(config, configured, hosts, lost, ignore_outdated=activating)
@@ -107,6 +103,21 @@ def verdict(
                     risks.setdefault((risk.code, risk.subject), risk)
     failures = [*_overdue_starts(hosts), *_peer_failures(config, hosts, transitions)]
     return Assessment(data, [*failures, *risks.values()])
+
+
+def service(
+    config: Config,
+    configured: Layout,
+    hosts: Mapping[str, ServerView],
+    transitions: Mapping[str, Transitions],
+) -> dict[str, DataStatus]:
+    """Answer only the first two questions of `verdict`, which costs much less."""
+    # An outdated configuration (R7) counts only as a risk, not against the present service.
+    current = Outlook(config, configured, hosts, ignore_outdated=True)
+    return {
+        name: _service(current, system, transitions.get(name, Transitions()))
+        for name, system in {**configured.systems, **config.systems}.items()
+    }
 
 
 def _server_count(configured: Layout, system: str) -> int:
@@ -196,7 +207,8 @@ def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
 def _service(cluster: Outlook, system: System, transitions: Transitions) -> DataStatus:
     """Return which data points of a system lack an owner or a replica, or have two owners."""
     transitions = _unless_failed(cluster, system, transitions)
-    held = {id: cluster.served(id, system, transitions.releasing) for id in cluster.hosts}
+    stuck = _possibly_kept(cluster, system, transitions)
+    held = {id: cluster.served(id, system, stuck) for id in cluster.hosts}
     # A harmful host setting may keep a node's VIPs from answering, so they do not count as served.
     hindered = [
         id for id, host in cluster.hosts.items() if is_excluded_by_setting(host.record, system.name)
@@ -216,6 +228,7 @@ def _service(cluster: Outlook, system: System, transitions: Transitions) -> Data
         moving = set(gaps if transitions.reconfigured and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     unserved = [datum for datum in gaps if datum not in moving]
+    failing = _failing(cluster, system, served)
     return {
         "points": len(system.data),
         "unserved": unserved,
@@ -226,6 +239,32 @@ def _service(cluster: Outlook, system: System, transitions: Transitions) -> Data
         "hindered": _hindered(hindered, held, gaps),
         "blocked": _blocked(cluster, system, anywhere),
         "starting": _starting_by_node(cluster, system, unserved),
+        "failing": failing,
+        "shortages": cluster.shortages(system, omitted=[*failing]) if unserved or failing else [],
+    }
+
+
+def _possibly_kept(cluster: Outlook, system: System, transitions: Transitions) -> dict[str, str]:
+    """Return the owner of each data point whose release has failed or is late, and may serve on."""
+    kept = {}
+    for datum, owner in transitions.releasing.items():
+        defects = cluster.hosts.get(owner, ServerView()).impairments.defects
+        if datum in transitions.overdue or (system.name, datum) in defects.failing:
+            kept[datum] = owner
+    return kept
+
+
+def _failing(
+    cluster: Outlook, system: System, served: Mapping[str, set[str]]
+) -> dict[str, list[str]]:
+    """Return, by owner, the data points that only nodes with a failing health check hold."""
+    broken = [id for id in served if has_failing_check(cluster.hosts[id].record, system.name)]
+    if not broken:
+        return {}
+    working = set[str]().union(*(data for id, data in served.items() if id not in broken))
+    lost = {id: served[id] - working for id in broken}
+    return {
+        id: [datum for datum in system.data if datum in data] for id, data in lost.items() if data
     }
 
 

@@ -81,6 +81,7 @@ class Eligibility:
         # own) and the end (None without a limit). `switch` extends them to added systems.
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
+        self._unproven: set[Exclusion] = set()  # see `add`
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; an exclusion from all systems covers the added ones too."""
@@ -154,7 +155,10 @@ class Eligibility:
         causes = self._causes(system)
         if ExclusionCause.LINK in causes:  # it leaves no VIP working, whereas a setting may
             causes.discard(ExclusionCause.SETTING)
-        return max(causes, key=lambda cause: cause.precedence, default=ExclusionCause.UNTOLD)
+        worst = max(causes, key=lambda cause: cause.precedence, default=ExclusionCause.UNTOLD)
+        if worst is ExclusionCause.CHECK and self._unproven.issuperset(self.unhealthy(system)):
+            return ExclusionCause.UNPROVEN
+        return worst
 
     def penalty(self, system: str) -> int:
         """Return the sum of the penalties that currently demote this node in a system."""
@@ -205,12 +209,14 @@ class Eligibility:
         *,
         message: str | None = None,
         seconds: float | None = None,
+        proven: bool = True,
     ) -> None:
         """Become ineligible for `systems`, for `seconds` or until `remove`.
 
         An empty `systems` means all of them, including those that are added later.
 
         :param message: replaces the cause's message, to give details.
+        :param proven: False for a check that counts as failed although the service may work.
         """
         systems = tuple(systems)
         if not systems:
@@ -220,6 +226,8 @@ class Eligibility:
             exclusion = Exclusion(system, cause, subject)
             self._forget(exclusion)
             self.exclusions[exclusion] = message or cause.message
+            if not proven:
+                self._unproven.add(exclusion)
             if seconds is not None:
                 self._timers.start(seconds, self._expire, exclusion)
         self.declare()
@@ -265,6 +273,7 @@ class Eligibility:
 
     def _forget(self, exclusion: Exclusion) -> None:
         self.exclusions.pop(exclusion, None)
+        self._unproven.discard(exclusion)
         self._timers.cancel(self._expire, exclusion)
 
     def _expire(self, exclusion: Exclusion) -> None:

@@ -119,6 +119,8 @@ class ExclusionCause(enum.IntEnum):
     BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a different node is primary"
     UNITS = 19, _State.EXCLUDED, "unfit", "a unit is missing or not permitted"
     NO_ANSWER = 20, _State.UNKNOWN, "role", "the role check gets no answer"
+    # Only advertised, in place of CHECK: the check counts as failed, but no probe shows a failure.
+    UNPROVEN = 21, _State.UNFIT, "check", "the health check does not count as passing yet"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message`, naming what the system starts (`System.started_parts`)."""
@@ -187,6 +189,12 @@ def exclusion_cause(record: Record, system: str) -> ExclusionCause:
 def is_excluded_by_setting(record: Record | None, system: str) -> bool:
     """Return whether a host setting excludes a member, whatever state it advertises."""
     return record is not None and exclusion_cause(record, system) is ExclusionCause.SETTING
+
+
+def has_failing_check(record: Record | None, system: str) -> bool:
+    """Return whether a member reports that a check without a penalty fails, or a link is down."""
+    failures = ExclusionCause.CHECK, ExclusionCause.LINK
+    return record is not None and exclusion_cause(record, system) in failures
 
 
 def is_silent(record: Record | None, system: str) -> bool:

@@ -93,7 +93,7 @@ class MovesTests(MovesCase):
         (event,) = self.events()
         assert_that(event.about.unserved, equal_to(3.0))
         text = (
-            "ip: a moved from flip1 to flip2 after up to 3.0 s without an owner:"
+            "ip: a moved from flip1 to flip2 after up to 3.0 s without service:"
             f" flip1 is down ({phrases.VOTED_DOWN} flip2, me)"
         )
         assert_that(event.text, equal_to(text))
@@ -204,7 +204,7 @@ class MovesTests(MovesCase):
         self.others.publish("flip1", ip(Phase.UNSURE), incarnation=2, boot=2)
         self.others.publish("flip1", ip(), incarnation=2, boot=2)
         (event,) = self.events()
-        assert_that(event.text, equal_to("ip: flip1 reacquired a: flip1 restarted"))
+        assert_that(event.text, contains_string("ip: flip1 reacquired a: flip1 restarted"))
 
     def test_resource_held_before_a_restart_is_reported_as_moved(self) -> None:
         self.journal.hold(Held("ip", "b", HELD, (), "{}", ("b",)))

@@ -132,7 +132,7 @@ class ClusterProblemTests(ClusterTestCase):
         found = find_problems(status)
         assert_that((found[0].code, found[0].subject), equal_to(("unserved", "ip")))
         assert_that(status["data"]["ip"]["unserved"], equal_to([ONE]))
-        assert_that(found[0].text, ends_with(ONE))
+        assert_that(found[0].text, ends_with(f"{ONE}; flip is down"))
         assert_that(found[0].severity, equal_to(Severity.CRITICAL))
 
     def test_retries_of_a_failing_node_do_not_count_as_serving(self) -> None:
@@ -151,7 +151,7 @@ class ClusterProblemTests(ClusterTestCase):
         first = find_problems(status)[0]
         assert_that((first.code, first.subject), equal_to(("unserved", "ip")))
         assert_that(status["data"]["ip"]["unserved"], equal_to([TWO, ONE]))
-        assert_that(first.text, ends_with(f"{TWO}, {ONE}"))
+        assert_that(first.text, contains_string(f"no node serves {TWO}, {ONE};"))
 
     def test_lone_node_reports_starting_and_later_no_quorum(self) -> None:
         world = self.cluster()

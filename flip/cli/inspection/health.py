@@ -79,11 +79,11 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
 
 def _performance_data(status: Any) -> str:
     """Return the plugin's measurements, each as ``name=value;warning;critical;min;max``."""
-    from flip.monitoring.problems import online_count
+    from flip.monitoring.problems import failing_data, online_count
 
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)
-    unserved = sum(len(system["unserved"]) for system in data)
+    unserved = sum(len(system["unserved"]) + len(failing_data(system)) for system in data)
     configured = len(status["members"]) + len(status.get("absent", ()))
     servers = f"servers={online_count(status)};;;0;{configured}"
     return f"{servers} unserved={unserved};;;0;{points}" if points else servers

@@ -17,7 +17,7 @@ CIRCUMSTANCES = PEER_OFFLINE | NO_SPARE | {
 # These count only if they have appeared since the role began to change a running node.
 REGRESSIONS = {
     "address-conflict", "address-unmanaged", "check-failed", "host-setting", "no-healthy-node",
-    "not-eligible", "notify-failed", "unclassified", "voter-hold-down",
+    "not-eligible", "notify-failed", "service-down", "unclassified", "voter-hold-down",
 }  # fmt: skip
 # Hosts that come later in the play may end these: by starting a node, or by getting the file.
 NEEDS_PEERS = {"no-quorum", "node-rejected", "not-ready", "starting", "config-uncommitted"}
@@ -59,8 +59,9 @@ def restart_obstacles(now: Status, handover: bool, ignored: Collection[str]) -> 
     """Return why a node must not be upgraded or restarted now."""
     codes = PEER_OFFLINE | NO_SPARE if handover else PEER_OFFLINE
     troubles = now.get("troubles", ())
+    excused = {*ignored, "service-down"}  # a restart makes it no worse
     return _described(
-        (one for one in troubles if one["severity"] == "critical" or one["code"] in codes), ignored
+        (one for one in troubles if one["severity"] == "critical" or one["code"] in codes), excused
     )
 
 
