@@ -613,6 +613,11 @@ flip.cli.simulation_progress
     PATIENCE BAR_DELAY
 flip.config.build
     agreed with_revision
+flip.config.changes.merge
+    LONGEST flip.config.changes.disclosure.LONGEST
+flip.config.changes.rules
+    DERIVED flip.config.changes.effective.DERIVED
+    NAMES flip.config.changes.effective.NAMES
 flip.config.data_warnings
     alike lookalikes
 flip.config.document

@@ -302,8 +302,11 @@ class ConfigCommands:
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(roster, change, prediction, now, file)
         warnings += key_warnings(now, wanted)
+        # This node's active configuration may still have the lost servers.
+        lost = now.lost.keys() - now.members.keys()
+        changed = changes(before, after, {*wanted.leaving, *lost})
         answer: Answer = {
-            "changes": changes(before, after, wanted.leaving) + server_changes(now, wanted),
+            "changes": changed + server_changes(now, wanted),
             "doubts": warnings,
             "refusals": refusals,
             "moves": [predicted._asdict() for predicted in prediction.moves],

@@ -75,6 +75,7 @@ from flip.wire.messages import ConsensusResponse, Unservable
 _log = Logger()
 
 
+LOGGED_CHANGES = 10  # the most changes that the log and the event list
 SEARCH_PAUSE = 1.0  # seconds between searches for missing programs
 
 
@@ -422,7 +423,9 @@ class Reload:
         changed = changes(before.config, loaded.config)
         if before.programs != loaded.programs and not changed:
             changed = ["a hook resolves to a different program"]
-        text = f"configuration changed: {'; '.join(changed)}"
+        text = f"configuration changed: {'; '.join(changed[:LOGGED_CHANGES])}"
+        if len(changed) > LOGGED_CHANGES:
+            text += "; and more"
         if not changed:
             text = f"revision {loaded.config.revision} is active; no settings changed"
         _log.info("{text}", text=text)

@@ -7,6 +7,7 @@ own `wanted` lists the servers of its file, including those that are only invite
 
 from __future__ import annotations
 
+from flip.config.changes.description import describe
 from flip.consensus import older_nodes
 from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService, complaints
@@ -82,6 +83,11 @@ def server_changes(current: Revision, wanted: Revision) -> list[str]:
     advice = "is still listed; remove it, or it rejoins when it starts"
     return [
         *(f"servers: {id} joins when it starts" for id in joining),
+        *describe(
+            {id: current.wanted.get(id, {}) for id in waiting},
+            {id: wanted.wanted[id] for id in waiting},
+            ("servers",),
+        ),
         *(f"servers: {id} is lost and has no vote, but {advice}" for id in lost),
         *(
             f"servers: {id} is lost, and is no longer listed"

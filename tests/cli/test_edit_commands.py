@@ -160,7 +160,8 @@ class EditTests(SynchronousTestCase):
         status, printed = self.run_flip("config", "--history", yes=())
         assert_that(status, equal_to(0))
         assert_that(
-            printed, matches_regexp(r"^   2  \d{4}-\d\d-\d\d \d\d:\d\d:\d\d  b came in, c left\n$")
+            printed,
+            matches_regexp(r"^   2  \d{4}-\d\d-\d\d \d\d:\d\d:\d\d  b came in\n {27}c left\n$"),
         )
         status, printed = self.run_flip("config", "--revision", "2", yes=())
         assert_that(json.loads(printed), equal_to(EARLIER))

@@ -106,7 +106,8 @@ class ReviewTests(UnitWatchCase):
         refusal = self.refused(self.apply, file)
         assert_that(refusal, contains_string("n2: cluster.system.ip.units: new.service is not"))
         assert_that(
-            self.apply(file, dry=True)["changes"], equal_to(["cluster.system.ip.units: changed"])
+            self.apply(file, dry=True)["changes"],
+            equal_to([f'cluster.system.ip.units: ["{UNIT}"] -> ["{UNIT}", "new.service"]']),
         )
         world = self.serving()
         world["n1"].lacks.add(UNIT)

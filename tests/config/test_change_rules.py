@@ -15,6 +15,7 @@ from hamcrest import (
     empty,
     equal_to,
     has_length,
+    only_contains,
     starts_with,
 )
 from hypothesis import given
@@ -160,11 +161,9 @@ class ChangeTests(ChangeCase):
             pair = self.pair(
                 lambda new, to={name: value}: new["cluster"]["system"]["ip"].update(to)
             )
-            assert_that(changes(*pair), equal_to([f"cluster.system.ip.{name}: changed"]))
+            assert_that(changes(*pair), only_contains(starts_with(f"cluster.system.ip.{name}.")))
 
-    def test_changes_are_listed_by_location_without_setting_values(self) -> None:
-        """A value could be the key."""
-
+    def test_changes_are_listed_by_location(self) -> None:
         def change(new: dict[str, Any]) -> None:
             new |= {"key": [new["key"], "another horse battery staple"], "ping_timeout": 700}
             new["servers"]["flip2"] |= {"port": 2204, "systems": ["job"]}
@@ -178,15 +177,18 @@ class ChangeTests(ChangeCase):
         assert_that(
             found,
             contains_exactly(
-                "ping_timeout: changed",
-                "key: changed",
+                "key: changed (value hidden)",
+                "ping_timeout: 1500 -> 700",
                 "servers: flip3 added",
-                "servers.flip2.port: changed",
-                "servers.flip2.systems: changed",
+                "servers.flip2.port: 2202 -> 2204",
+                'servers.flip2.systems: [] -> ["job"]',
+                *[starts_with("servers.flip3.")] * 3,
                 "cluster.system: job added",
                 "cluster.system.ip.data: 192.168.0.3 added",
                 "cluster.system.ip.data: 192.168.0.1 removed",
-                "cluster.system.ip.hook_timeout: changed",
+                "cluster.system.ip.hook_timeout: 10000 -> 700",
+                'cluster.system.job.alive: (not set) -> "a"',
+                *[starts_with("cluster.system.job.")] * 6,
             ),
         )
 

@@ -52,8 +52,8 @@ class MergeTests(SynchronousTestCase):
         assert_that(data_of(merge(file("abc"), file("ab"), file("cba"))), equal_to([*"ba"]))
 
     def test_conflict_shows_both_values(self):
-        (conflict,) = merge(file(), file(ping_timeout=1), file(ping_timeout=2)).conflicts
-        assert_that(str(conflict), equal_to("ping_timeout: 1 in the file, 2 in the cluster"))
+        (conflict,) = merge(file(), file(ping_timeout=10), file(ping_timeout=20)).conflicts
+        assert_that(str(conflict), equal_to("ping_timeout: 10 in the file, 20 in the cluster"))
 
     def test_removal_conflicts_with_a_concurrent_change(self):
         changed = file()
@@ -79,7 +79,10 @@ class MergeTests(SynchronousTestCase):
         """This holds even for a list with the name of a setting."""
         base, ours, theirs = (file(config={"data": [{"disk": n}]}) for n in range(3))
         assert_that(len(merge(base, ours, theirs).conflicts), equal_to(1))
-        assert_that(differences(base, ours), equal_to(["cluster.system.s.config.data: changed"]))
+        assert_that(
+            differences(base, ours),
+            equal_to(["cluster.system.s.config.data: changed (value hidden)"]),
+        )
 
     @examples(200)
     @given(FILES, FILES, FILES)

@@ -36,7 +36,10 @@ class OverrideTests(ConfigurationCase):
         before = {id: self.load(id) for id in self.servers}
         self.servers["flip1"]["config"]["c"] = 0
         for id, config in before.items():
-            assert_that(changes(config, self.load(id)), equal_to(["servers.flip1.config: changed"]))
+            assert_that(
+                changes(config, self.load(id)),
+                equal_to(["servers.flip1.config.c: changed (value hidden)"]),
+            )
 
     def test_overrides_are_merged_key_by_key(self):
         """A conflict does not show the secret of a URL."""

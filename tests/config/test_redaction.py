@@ -36,8 +36,9 @@ class RedactionTests(CommandCase):
             self.assert_refused_without_token()
 
     def test_merge_conflict_hides_each_url_up_to_the_end_of_its_string(self):
-        conflict = MergeConflict(("check",), {"http": f"http://a/x {TOKEN}"}, "http://b:81")
-        expected = '{"http": "http://a/..."} in the file, "http://b:81" in the cluster'
+        path = ("cluster", "system", "ip", "check")
+        conflict = MergeConflict(path, {"http": f"http://a/x {TOKEN}"}, {"http": "http://b:81"})
+        expected = '{"http": "http://a/..."} in the file, {"http": "http://b:81"} in the cluster'
         assert_that(str(conflict), contains_string(expected))
 
     def test_malformed_or_misplaced_url_is_not_quoted(self):

@@ -56,7 +56,7 @@ class ReloadTests(DaemonTestCase):
         cluster.await_log("flip1", "ping_timeout: expected")
         cluster.write(ping_timeout=1600)
         cluster.nodes["flip1"].send(signal.SIGHUP)
-        cluster.await_log("flip1", "configuration changed: ping_timeout: changed")
+        cluster.await_log("flip1", "configuration changed: ping_timeout: 1500 -> 1600")
         cluster.await_row(ALL_ACTIVE)
 
     def test_system_has_one_owner_while_it_is_exclusive(self) -> None:

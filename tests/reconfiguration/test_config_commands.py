@@ -52,7 +52,8 @@ class RequestTests(ReconfigurationCase):
     def test_invited_server_is_validated_before_it_joins(self):
         self.running(larger(3, 3, quorum=2))
         answer = self.apply(with_servers(self.file, n3=N3), dry=True)
-        assert_that(answer["changes"], equal_to(["servers: n3 joins when it starts"]))
+        assert_that(answer["changes"], has_item("servers: n3 joins when it starts"))
+        assert_that(answer["changes"], has_item(f'servers.n3.ip: (not set) -> "{N3["ip"]}"'))
         assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4")))
         error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
         assert_that(error, contains_string("servers.n3.ip"))
@@ -69,6 +70,7 @@ class RequestTests(ReconfigurationCase):
         changes = self.apply(with_servers(self.file, n1=None), dry=True)["changes"]
         assert_that(changes, has_item(starts_with("servers: n2 is lost and has no vote, but")))
         assert_that([line for line in changes if "invited" in line], equal_to([]))
+        assert_that([line for line in changes if "removed" in line], equal_to([]))
 
     def test_new_server_can_be_preferred_despite_the_system_spelling(self):
         """The existing servers use the key `system` in place of `systems`."""

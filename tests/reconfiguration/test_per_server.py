@@ -17,7 +17,10 @@ class OverrideTests(ReconfigurationCase):
         """The server releases that address when it is removed."""
         world = self.running(addresses())
         file = with_servers(self.file, n1=ENS3)
-        assert_that(self.apply(file)["changes"], equal_to(["servers.n1.config: changed"]))
+        assert_that(
+            self.apply(file)["changes"],
+            equal_to(['servers.n1.config.interface: (not set) -> "ens3"']),
+        )
         assert_that([*map(self.interfaces, ("n0", "n1"))], equal_to([{"eth0"}, {"ens3"}]))
         self.apply(with_servers(file, n1=None))
         world.run_until(lambda: len(self.served()) == 2 and not self.interfaces("n1"), 10)

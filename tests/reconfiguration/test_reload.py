@@ -90,12 +90,23 @@ class ReloadTests(ClusterTestCase):
     def test_change_is_applied_reported_and_recorded_as_an_event(self) -> None:
         self.begin()
         self.write(ping_timeout=700)
-        assert_that(self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: changed"]))
+        assert_that(
+            self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: 1500 -> 700"])
+        )
         assert_that([one.config.ping_timeout for one in self.switched], equal_to([0.7]))
         events = self.world["flip1"].running_node.journal.events(50)
-        text = "configuration changed: ping_timeout: changed"
+        text = "configuration changed: ping_timeout: 1500 -> 700"
         assert_that([(one.kind, one.text) for one in events], has_items(("reloaded", text)))
         assert_that(self.successResultOf(self.reload.reload()), empty())
+
+    def test_event_lists_only_the_first_changes(self) -> None:
+        self.begin()
+        self.description["cluster"]["config"] = {f"p{number}": 1 for number in range(30)}
+        self.write()
+        self.successResultOf(self.reload.reload())
+        events = self.world["flip1"].running_node.journal.events(50)
+        (text,) = (event.text for event in events if event.kind == "reloaded")
+        assert_that(text.split("; ")[10:], equal_to(["and more"]))
 
     def test_all_errors_in_the_file_are_reported_together(self) -> None:
         self.begin()
@@ -113,7 +124,9 @@ class ReloadTests(ClusterTestCase):
         self.refusal = CannotListen("(taken)")
         self.failureResultOf(self.reload.reload(), CannotListen)
         self.refusal = None
-        assert_that(self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: changed"]))
+        assert_that(
+            self.successResultOf(self.reload.reload()), equal_to(["ping_timeout: 1500 -> 700"])
+        )
 
     def test_removing_a_server_is_refused_while_it_runs(self) -> None:
         """The removed node would keep its resources."""
@@ -159,6 +172,6 @@ class ReloadTests(ClusterTestCase):
         one, other = self.reload.take(file), self.reload.take(file)
         assert_that(len(waiting), equal_to(1))
         waiting[0].callback(None)
-        assert_that(self.successResultOf(one), equal_to(["ping_timeout: changed"]))
+        assert_that(self.successResultOf(one), equal_to(["ping_timeout: 1500 -> 700"]))
         waiting[1].callback(None)
         assert_that(self.successResultOf(other), empty())

@@ -37,7 +37,7 @@ REFUSED = 1
 UNKNOWN = 3
 OVERTAKEN = 4  # a concurrent change was committed first
 
-SUMMED_UP = 4  # changes listed per revision in the history
+SUMMED_UP = 20  # changes listed per revision in the history
 REQUEST_TIMEOUT = 120.0  # seconds; the node keeps retrying peers that do not respond
 OUTCOMES = {
     "decided": "Committed revision {revision}. Offline nodes apply it when they return.",
@@ -272,12 +272,15 @@ def earlier(args: argparse.Namespace, number: int) -> dict[str, Any]:
 
 
 def _print_history(revisions: list[dict[str, Any]]) -> int:
-    from flip.log import few
-
     for revision in revisions:
         recorded = when(revision["time"], "%Y-%m-%d %H:%M:%S")
-        changes = escape_line(few(revision["changes"], SUMMED_UP))
-        print(f"{revision['number']:>4}  {recorded}  {changes or 'no changes'}")
+        heading = f"{revision['number']:>4}  {recorded}"
+        changes = revision["changes"] or ["no changes"]
+        for change in changes[:SUMMED_UP]:
+            print(f"{heading}  {escape_line(change)}")
+            heading = " " * len(heading)
+        if len(changes) > SUMMED_UP:
+            print(f"{heading}  and more; see 'flip config --revision {revision['number']}'")
     if not revisions:
         print("No revision yet: each node uses its own file.", file=sys.stderr)
     return 0

@@ -7,16 +7,14 @@ both have changed it differently, `ours` wins and a conflict is recorded.
 
 from __future__ import annotations
 
-import json
 from itertools import chain
 from typing import Any, NamedTuple
 
 from flip.config.changes.canonical import Values, by_name, canonical, identical, is_name_list
-from flip.config.locations import JsonPath, place, printable
-from flip.config.redaction import redact_arguments, redact_urls_in_json
+from flip.config.changes.disclosure import disclosed
+from flip.config.locations import JsonPath, place
 
 ABSENT: Any = object()  # the value of a setting that is not set
-LONGEST = 200  # the most characters of a value that a conflict report shows
 
 
 class MergeConflict(NamedTuple):
@@ -131,8 +129,4 @@ def _same(first: Any, second: Any) -> bool:
 
 
 def _shown(path: JsonPath, value: Any) -> str:
-    if value is ABSENT:
-        return "absent"
-    value = redact_arguments(path[-1], value)
-    text = printable(redact_urls_in_json(json.dumps(value, ensure_ascii=False)))
-    return text if len(text) <= LONGEST else f"{text[:LONGEST]}..."
+    return "absent" if value is ABSENT else disclosed(path, value)

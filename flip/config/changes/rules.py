@@ -4,30 +4,21 @@ During a rollout, some nodes run the new file and others still run the old one. 
 old configuration must therefore intersect any quorum under the new one, both for failure votes and
 for lease voters.
 
-`obstacles` applies these rules. Two functions describe a change in lines such as "quorum: changed":
+`obstacles` applies these rules. Two functions describe a change in lines such as "quorum: 2 -> 3":
 `changes` compares two `Config` objects, whose defaults are filled in, and `differences` compares
 the JSON values of two files.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import fields
-from typing import Any
+from collections.abc import Collection, Iterable, Iterator
 
-from flip.config.changes.canonical import Values, by_name, canonical, identical, is_name_list
-from flip.config.locations import JsonPath, ValidationIssue, place
+from flip.config.changes.canonical import Values, canonical
+from flip.config.changes.description import LISTED, describe
+from flip.config.changes.effective import effective_settings
+from flip.config.locations import JsonPath, ValidationIssue
 from flip.config.resources import exclusive_slots
-from flip.config.values import Config, System
-from flip.log import few
-
-# For the fields of `Config` and `System` that are not named after their setting: that setting.
-NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
-DERIVED = {  # fields that are computed, or whose changes are reported separately
-    "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
-    "key_file", "failbacks",
-}  # fmt: skip
-LISTED = 5  # maximum number of names in one line
+from flip.config.values import Config
 
 
 def obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
@@ -90,64 +81,25 @@ def counts_otherwise(before: Config, after: Config) -> bool:
 
 
 def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> list[str]:
-    """Describe the changes from `before` to `after` by setting path, without the values.
+    """Describe the changes from `before` to `after`, with the values that cannot be secret.
 
-    :param leaving: the servers whose own settings are left out.
+    :param leaving: the servers that are left out, because the caller describes them.
     """
-    # Servers and systems are compared below. A revision's `config_version` is computed.
-    skipped = {"servers", "systems"} | ({"config_version"} if after.revision else set())
-    lines = _changed_fields((), before, after, skipped)
-    lines += _name_changes("servers", before.servers, after.servers)
-    for id, server in before.servers.items():
-        if id in after.servers and id not in leaving:
-            lines += _changed_fields(("servers", id), server, after.servers[id], {"id"})
-    lines += _name_changes("cluster.system", before.systems, after.systems)
-    for name in sorted(before.systems.keys() & after.systems.keys()):
-        lines += _system_changes(name, before.systems[name], after.systems[name])
-    return lines
-
-
-def _system_changes(name: str, old: System, new: System) -> list[str]:
-    """Describe the changes within a system that both configurations have."""
-    path = ("cluster", "system", name)
-    data_place = place((*path, "data"))
-    lines = _name_changes(data_place, dict.fromkeys(old.data), dict.fromkeys(new.data))
-    skipped = {"name", "data", "special"}  # the data points have their own lines
-    skipped.add("config")  # it has this node's overrides; `common_config` is compared instead
-    if old.units or new.units:
-        skipped |= {"alive", "down"}  # they are derived from `units`
-    lines += _changed_fields(path, old, new, skipped)
-    if _point_settings(old) != _point_settings(new):
-        lines.append(f"{data_place}: changed")
-    if set(old.data) == set(new.data) and old.data != new.data:
-        lines.append(f"{data_place}: reordered")
-    return lines
+    old = effective_settings(before)
+    new = effective_settings(after)
+    for settings in (old, new):
+        if after.revision:  # its `config_version` is computed
+            settings.pop("config_version", None)
+        for id in leaving:
+            settings["servers"].pop(id, None)
+    return describe(old, new)
 
 
 def differences(before: Values, after: Values, path: JsonPath = ()) -> list[str]:
-    """List the differences between two valid files, without values, which may be secret."""
-    if not path:  # the outermost call
-        before = canonical(before)
-        after = canonical(after)
-    lines = []
-    for name in sorted({**before, **after}):
-        old = before.get(name)
-        new = after.get(name)
-        here = (*path, name)
-        if identical(old, new):
-            continue
-        if isinstance(old, dict) and isinstance(new, dict):
-            lines += differences(old, new, here)
-        elif is_name_list(here) and old is not None and new is not None:
-            name_changes = _name_changes(place(here), by_name(old), by_name(new))
-            lines += name_changes or [f"{place(here)}: changed"]
-        elif old is None:
-            lines.append(f"{place(here)}: added")
-        elif new is None:
-            lines.append(f"{place(here)}: removed")
-        else:
-            lines.append(f"{place(here)}: changed")
-    return lines
+    """Describe the differences between two valid files, or between their objects at `path`."""
+    if path:
+        return describe(before, after, path)
+    return describe(canonical(before), canonical(after))
 
 
 def _key_obstacles(before: Config, after: Config) -> Iterator[ValidationIssue]:
@@ -182,37 +134,5 @@ def _split_message(
     )
 
 
-def _point_settings(system: System) -> dict[str, object]:
-    """Return what the data points specify themselves, which is the same on every server."""
-    return {
-        id: (point.members, point.prefer, point.own_config) for id, point in system.special.items()
-    }
-
-
 def _voters_by_system(config: Config) -> dict[str, tuple[str, ...]]:
     return {name: system.voters for name, system in config.systems.items() if system.exclusive}
-
-
-def _name_changes(
-    setting: str, before: Mapping[str, object], after: Mapping[str, object]
-) -> list[str]:
-    """Describe the names that were added and removed."""
-    added = [name for name in after if name not in before]
-    removed = [name for name in before if name not in after]
-    lines = []
-    if added:
-        lines.append(f"{setting}: {few(added, LISTED)} added")
-    if removed:
-        lines.append(f"{setting}: {few(removed, LISTED)} removed")
-    return lines
-
-
-def _changed_fields(path: tuple[str, ...], before: Any, after: Any, skipped: set[str]) -> list[str]:
-    """Describe the fields that differ between two dataclasses, except those that are skipped."""
-    names = (
-        NAMES.get(field.name, field.name)
-        for field in fields(before)
-        if field.name not in skipped | DERIVED
-        and getattr(before, field.name) != getattr(after, field.name)
-    )
-    return [f"{place((*path, name))}: changed" for name in dict.fromkeys(names)]
