@@ -29,12 +29,14 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip.cli
 from flip.cli import COMMANDS
 from flip.config import Config, load
+from flip.config.loading import load_cluster
 from flip.config.parsing.document import parse
 from flip.config.settings import TOP
 from flip.config.system_settings import SYSTEM
 from flip.hooks.request import read_request
 from flip.programs.hooks import find_hooks
 from flip.simulation.faults import KINDS, read
+from tests.config.case import unsafe_settings
 
 ROOT = Path(__file__).parent.parent
 EXAMPLE = ROOT / "etc" / "flip.json"
@@ -148,6 +150,8 @@ class SampleTests(SynchronousTestCase):
         sample, _ = parse(text.encode() if text.startswith("{") else f"{{{text}}}".encode())
         whole = json.loads(EXAMPLE.read_text())
         systems = whole["cluster"]["system"]
+        if "config" in sample:  # such fragments have the settings of VIPs
+            systems["ip"] = {"provider": "address", "type": "failover", "data": ["192.0.2.10"]}
         for name, value in sample.items():
             if name in {setting.name for setting in TOP}:
                 whole[name] = value
@@ -156,10 +160,19 @@ class SampleTests(SynchronousTestCase):
             else:
                 systems[name] = value
         if "cluster" not in sample:
-            next(iter(whole["servers"].values()))["systems"] = [*systems]
+            for server in [*whole["servers"].values()][:2]:
+                server["systems"] = [*systems]
         path = short_directory(self) / "flip.json"
+        if "key_file" in whole:
+            path.with_name(whole["key_file"]).write_text(whole.pop("key"))
         path.write_text(json.dumps(whole))
-        return load(path, id=next(iter(whole["servers"])))
+        config = load(path, id=next(iter(whole["servers"])))
+        assert_that(unsafe_settings(config, whole), empty(), text)
+        return config
+
+    def test_example_files_have_no_unsafe_settings(self) -> None:
+        for path in EXAMPLE.parent.glob("*.json"):
+            assert_that(unsafe_settings(*load_cluster(path)), empty(), path.name)
 
     def test_json_samples_load_and_have_valid_checks_and_hook_settings(self) -> None:
         count = 0
@@ -310,6 +323,8 @@ class ReadMeTests(SynchronousTestCase):
         page = (ROOT / "README.md").read_text()
         path = Path(self.mktemp())
         path.write_text(JSON_BLOCK.findall(page)[0])
+        with mock.patch("sys.stdin", io.TextIOWrapper(io.BytesIO(printed("keygen").encode()))):
+            printed("key", "--save", "--stdin", "-c", str(path))
         answers = json.loads(printed("simulate", "-c", str(path), "--reboot", "web1@20", "--json"))
         owners = [point["live_owners"] for point in answers["data"]]
         assert_that(sorted(owners), equal_to([["web2"], ["web2"], ["web3"]]))

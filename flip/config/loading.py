@@ -197,7 +197,7 @@ def from_document(
         mounts=_mounts(),
         promoting=_promoting(interfaces),
     )
-    return dataclasses.replace(config, warnings=warnings(config, host))
+    return dataclasses.replace(config, warnings=warnings(config, host, parts))
 
 
 def _promoting(interfaces: Iterable[str]) -> list[str]:

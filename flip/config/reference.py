@@ -135,7 +135,7 @@ address |
 majority; a lease that is too short; a data point longer than 256 bytes; more than 15 servers \
 without `voters` |
 
-flip warns about:
+`flip check` warns about the following, and so does the review of a change that introduces it:
 
 - a quorum that is not a majority, or is lost when one node fails;
 - a key that is a known example or placeholder, world-readable or under 16 characters;
@@ -146,6 +146,7 @@ flip warns about:
 - a route that would outlive its address's lease;
 - a server with a loopback address;
 - a cluster or system without redundancy;
+- a mount in the `units` of a `failover` or `shard` system that is not `exclusive`;
 - a data point that is empty, has surrounding whitespace or is an unexpanded placeholder, and
   a VIP that occurs twice, is a server's address or the target of a check or witness, or is a
   network, broadcast, multicast or loopback address;
@@ -155,9 +156,15 @@ flip warns about:
 - a variable in a path, which flip does not expand;
 - a variable in an argument, which only a shell would expand;
 - a locale that changes the encoding of data points;
-- a `hook_timeout` under 100 ms per hook;
+- a `hook_timeout` under 100 ms per hook of a group;
 - more data points that `prefer` a server than its fair share;
 - a `ping_timeout` under 60 ms;
+- a duration that looks like seconds, such as a check's `timeout` of 10 or a failback after 300;
+- one of flip's settings in a `config` where it has no effect, such as `exclusive`, or
+  `kernel_lease` without the provider. Common names such as `port` pass if the system has programs
+  of your own, which may read them;
+- a setting that others leave without effect, such as `watchdog_device` without a `fence`, or
+  `"on_isolation": "release"` with a `quorum` of 1;
 - a lease too short for the number of addresses;
 - a `max_packet` too small for the system names;
 - a `state_dir` that is lost on reboot.

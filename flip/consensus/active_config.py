@@ -185,7 +185,9 @@ def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> V
             " member and 'flip join' here"
         )
         raise ConfigError(host.path, (Problem("id", message),))
-    file_keys = configure(host, file, id).keys
+    config = configure(host, file, id)
+    _refuse_renamed(host, config, revision)
+    file_keys = config.keys
     keys = revision.keys  # the first one encrypts
     if file_keys[0] not in (*revision.keys, *revision.revoked):
         keys = [*file_keys, *keys]  # the cluster may have changed to this key since the removal
@@ -196,6 +198,18 @@ def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> V
         "key": [*dict.fromkeys(keys)],
         "servers": {server_id: _address(server) for server_id, server in servers.items()},
     }
+
+
+def _refuse_renamed(host: HostAccess, config: Config, revision: Revision) -> None:
+    """Raise `ConfigError` if a removed node's address belongs to a server that its file lacks."""
+    for id, server in layout(revision.file).servers.items():
+        has_own_address = (server.ip, server.port) == (config.me.ip, config.me.port)
+        if has_own_address and id not in config.servers:
+            message = (
+                f"{config.id} was renamed or removed, and its address now belongs to {id}. Update"
+                f" this file from 'flip config' on a member, and start this node as {id}"
+            )
+            raise ConfigError(host.path, (Problem("id", message),))
 
 
 def _address(server: Values) -> dict[str, Any]:

@@ -18,6 +18,7 @@ from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.checks.check import CheckResults
 from flip.config.build import Layout, layout
+from flip.config.validation.insecure_keys import published_key_note
 from flip.membership.roster import Claims, Member, State
 from flip.membership.service import Membership
 from flip.monitoring import address_status, lease_status
@@ -239,9 +240,10 @@ def _absence(member: Member) -> str | None:
 def _notes(node: NodeParts) -> list[str]:
     """Return remarks about the configuration that do not affect the node's health."""
     consensus = node.consensus
-    if consensus is None:
-        return []
-    notes = consensus.file_note, consensus.key_note, consensus.discarded
+    notes = []
+    if consensus is not None:
+        notes = [consensus.file_note, consensus.key_note, consensus.discarded]
+    notes.append(published_key_note(node.config))
     return [note for note in notes if note is not None]
 
 

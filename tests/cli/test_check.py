@@ -39,15 +39,11 @@ class CheckTests(CommandCase):
 
     def store_exclusive_revision(self) -> Path:
         """Store a revision with an exclusive system that the file lacks, and add a witness."""
-        state = Path(self.mktemp()).resolve()
-        state.mkdir()
-        self.description["state_dir"] = str(state)
         file = json.loads(json.dumps(shared(self.description)))
         file["cluster"]["system"]["ip"]["exclusive"] = True
-        revision = first(file, dict.fromkeys(file["servers"], "disk"))
-        (state / AGREEMENT).write_bytes(serialized(AcceptorState("disk", 1, encode(revision))))
+        self.store(file)
         self.description["witness"] = {"ping": ["10.0.0.254"]}
-        return state / AGREEMENT
+        return Path(self.description["state_dir"], AGREEMENT)
 
     def test_file_that_cannot_start_with_the_stored_revision_is_invalid(self) -> None:
         stored = self.store_exclusive_revision()
@@ -66,6 +62,26 @@ class CheckTests(CommandCase):
         self.store_exclusive_revision()
         self.description["servers"]["flip"]["ip"] = "127.0.0.9"
         assert_that(self.check(), equal_to(0))
+
+    def store(self, file: Any) -> None:
+        state = Path(self.mktemp()).resolve()
+        state.mkdir()
+        self.description["state_dir"] = str(state)
+        revision = first(shared(file), dict.fromkeys(file["servers"], "disk"))
+        (state / AGREEMENT).write_bytes(serialized(AcceptorState("disk", 1, encode(revision))))
+
+    def test_old_file_of_a_renamed_node_is_invalid(self) -> None:
+        servers = {**self.description["servers"]}
+        servers["web"] = servers.pop("flip")
+        self.store(self.description | {"servers": servers})
+        (problem,) = self.json(2)["problems"]
+        assert_that(problem, has_entries(place="id", message=contains_string("belongs to web")))
+
+    def test_published_key_of_the_stored_revision_is_a_warning(self) -> None:
+        self.description["servers"]["flip2"]["ip"] = "10.0.0.1"
+        self.store(self.description | {"key": "secret"})
+        found = {warning["place"]: warning["message"] for warning in self.json(0)["warnings"]}
+        assert_that(found["key"], starts_with("with revision 1"))
 
     def test_unreadable_state_is_ignored(self) -> None:
         stored = self.store_exclusive_revision()

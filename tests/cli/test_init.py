@@ -31,12 +31,13 @@ from hamcrest import (
 import flip
 from flip.cli.installation import init_settings, invitation
 from flip.config import identity, paths
-from flip.config.loading import from_document, read_document
+from flip.config.loading import from_document, load_cluster, read_document
 from flip.exclusive.lease import LeaseTerms
 from flip.guard import device
 from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import Inspection
 from tests.cli.case import CommandCase
+from tests.config.case import unsafe_settings
 from tests.patching import replaced
 from tests.required import require
 
@@ -126,6 +127,14 @@ class InitTests(CommandCase):
             self.move_to("192.0.2.1")
             assert_that(self.init(f"{options} --unit a.service"), equal_to(0))
             assert "lease" not in read_document(self.file).value["cluster"]["system"]["service"]
+
+    def test_only_the_mount_of_a_pair_is_unsafe(self):
+        for nodes in (PAIR, THREE):
+            for units in ("", "--unit a.service", "--unit srv.mount"):
+                self.move_to("192.0.2.1")
+                assert_that(self.init(f"{nodes} {units}"), equal_to(0))
+                warnings = unsafe_settings(*load_cluster(self.file))
+                assert_that(len(warnings), equal_to(int(nodes == PAIR and "mount" in units)))
 
     def test_file_has_comments_and_a_kernel_lease_but_no_key_or_witness(self):
         self.line()

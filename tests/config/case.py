@@ -11,6 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import Config, load, loading
 from flip.config.parsing.document import UnparsableDocument, parse
+from flip.config.validation import duration_warnings, warnings
+from flip.config.validation.partial import PartialDocument
 from flip.errors import ConfigError
 
 # The README's example, with a key, an interface and addresses that cause no warning.
@@ -71,6 +73,14 @@ class ConfigurationCase(SynchronousTestCase):
     def warnings(self) -> list[str]:
         """Return the warnings that loading the description reports."""
         return [str(warning) for warning in self.load().warnings]
+
+
+def unsafe_settings(config: Config, settings: dict[str, Any]) -> list[str]:
+    """Return the warnings about ineffective settings, durations and mounts."""
+    issues = [*duration_warnings.in_seconds(config), *warnings.mounts(config, None)]
+    for rule in warnings.FILE_RULES:
+        issues += rule(config, PartialDocument(settings))
+    return [str(issue.problem) for issue in issues]
 
 
 def problem_in(content: bytes | str) -> str:

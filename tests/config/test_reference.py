@@ -36,7 +36,7 @@ class ReferenceTests(SynchronousTestCase):
             assert_that({row.count("|") for row in rows}, only_contains(bars))
 
     def test_each_kind_of_warning_has_one_line(self) -> None:
-        assert_that(RULES.count("\n- "), equal_to(len(warnings.RULES)))
+        assert_that(RULES.count("\n- "), equal_to(len(warnings.RULES + warnings.FILE_RULES)))
 
     def test_example_warns_only_about_its_key_and_interface(self) -> None:
         description = json.loads(EXAMPLE.split("```json\n")[1].split("```")[0])

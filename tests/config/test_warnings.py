@@ -303,6 +303,7 @@ class ReachTests(ConfigurationCase):
         assert_that(self.warnings(), equal_to([expected]))
 
     def test_system_on_one_server_warns_unless_replicated(self) -> None:
+        del self.servers["flip1"]["priority"]
         del self.servers["flip1"]["systems"]
         expected = (
             "cluster.system.ip: only server flip lists this system, so no failover is possible"
@@ -312,6 +313,7 @@ class ReachTests(ConfigurationCase):
         assert_that(self.warnings(), empty())
 
     def test_cluster_without_systems_warns(self) -> None:
+        del self.servers["flip1"]["priority"]
         self.systems.clear()
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = []
         expected = "cluster.system: no systems are defined, so this cluster manages no resources"
@@ -453,11 +455,6 @@ class IneffectiveSettingTests(ConfigurationCase):
         self.systems["ip"]["check"]["expect"] = 304
         assert_that(self.warnings(), has_length(1))
 
-    def test_hook_timeout_that_looks_like_seconds_warns(self) -> None:
-        self.systems["ip"]["hook_timeout"] = 30
-        expected = "30 ms is too short for most hooks to start; raise hook_timeout to 100"
-        assert_that(self.warnings(), equal_to([f"cluster.system.ip.hook_timeout: {expected}"]))
-
     def test_tcp_check_that_only_connects_warns(self) -> None:
         self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"}
         expected = (
@@ -533,7 +530,7 @@ class SizeTests(ConfigurationCase):
         self.description["ping_timeout"] = 30
         expected = (
             "ping_timeout: each of the six pings of a probe gets only 5.0 ms, which a busy host"
-            " can easily exceed; increase it"
+            " can easily exceed; increase it (durations are in milliseconds)"
         )
         assert_that(self.warnings(), equal_to([expected]))
         self.description["ping_timeout"] = 60

@@ -219,6 +219,15 @@ class EffectTests(ReconfigurationCase):
         self.assert_refused(both, "a second system")
 
 
+class UnsafeSettingTests(ReconfigurationCase):
+    def test_review_warns_of_the_unsafe_settings_that_a_change_adds(self):
+        self.running()
+        file = with_system(self.file, config={"exclusive": True}, failback={"after": 30})
+        warnings = self.apply(file | {"key": "a line of flip keygen"}, dry=True)["doubts"]
+        for place in ("config.exclusive:", "failback.after:", "key[1]:"):
+            assert_that(warnings, has_item(contains_string(place)))
+
+
 class KeyTests(ReconfigurationCase):
     def rotate(self, key="the second key", **options):
         return self.result(
@@ -227,6 +236,17 @@ class KeyTests(ReconfigurationCase):
 
     def notes(self, id):
         return " ".join(status(self.node(id).parts)["config"]["notes"])
+
+    def test_published_key_is_a_note_until_it_is_dropped(self):
+        world = self.running()
+        assert_that(self.notes("n1"), contains_string("documentation"))
+        assert_that(status(self.node("n1").parts)["troubles"], equal_to([]))
+        self.rotate()
+        world.run(5)
+        assert_that(self.notes("n1"), contains_string("documentation"))
+        self.drop_key()
+        world.run(1)
+        self.assertNotIn("documentation", self.notes("n1"))  # although its file still has that key
 
     def test_key_file_with_a_revoked_key_raises_an_alarm_whenever_it_is_deployed(self):
         world = self.running()

@@ -42,7 +42,7 @@ class ReloadTests(ReconfigurationCase):
         assert_that(self.committed("n2"), equal_to(expected))
 
     def test_outdated_file_is_a_note_that_clears_without_a_reload(self):
-        world = self.running()
+        world = self.running(larger(3, 3) | {"key": "not from the manual"})
         self.apply(with_data(self.file, *MORE))
         found = status(self.node("n1").parts)
         assert_that(found["config"]["notes"][0], contains_string("new added"))

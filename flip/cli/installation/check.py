@@ -13,6 +13,7 @@ import socket
 import sys
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
@@ -23,6 +24,7 @@ from flip.config import Config, Problem, System, load
 from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
 from flip.config.sections.routes import unknown_sources, unknown_tables
+from flip.config.validation.insecure_keys import published_key_note
 from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
 from flip.plurals import portion
 from flip.process import realtime
@@ -59,7 +61,7 @@ def run(args: argparse.Namespace) -> int:
         tls_warnings(config)  # raises for an invalid TLS file; `_host_warnings` has the warnings
         _validate_tables(config)
         _validate_units(config)
-        _validate_start(args.config, config)
+        config = _validate_start(args.config, config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, hooks={}, problems=error.problems)
@@ -143,14 +145,15 @@ def _validate_units(config: Config) -> None:
         raise ConfigError(str(config.path), problems)
 
 
-def _validate_start(path: str, config: Config) -> None:
+def _validate_start(path: str, config: Config) -> Config:
     """Combine the file with the node's stored revision, if this host has it, as a start does.
 
+    :returns: `config`, with a warning if the revision has a published key that the file lacks.
     :raises ConfigError: the node could not start.
     """
     # The file is read again below, which is not possible with a pipe.
     if not (os.path.lexists(config.state_dir) and config.path.is_file()):
-        return
+        return config
     from flip.config.build import layout
     from flip.consensus.active_config import starting, stored
     from flip.consensus.host import LocalHost
@@ -160,22 +163,27 @@ def _validate_start(path: str, config: Config) -> None:
         # `fresh` makes the ID of a new state. That is never written here, so "" will do.
         state = stored(path, config.state_dir, fresh=str)
     except ConfigError:
-        return  # unreadable state says nothing about the file
+        return config  # unreadable state says nothing about the file
     if not state.number:
-        return  # the node has no revision
-    stored_server = layout(decode(state.document).file).servers.get(config.id)
-    own_address = (config.me.ip, config.me.port)
-    if stored_server is None or (stored_server.ip, stored_server.port) != own_address:
-        return  # the state may be that of a different cluster
+        return config  # the node has no revision
+    stored_servers = layout(decode(state.document).file).servers.values()
+    stored_addresses = {(server.ip, server.port) for server in stored_servers}
+    if (config.me.ip, config.me.port) not in stored_addresses:
+        return config  # the state may be that of a different cluster
     host = LocalHost(path)
     try:
-        starting(host, host.read(), config.id, state)  # as the daemon does; only errors matter
+        active = starting(host, host.read(), config.id, state)  # as the daemon does
     except ConfigError as error:
         context = f"with revision {state.number}, which {config.id} would start from"
         problems = (
             Problem(problem.place, f"{context}: {problem.message}") for problem in error.problems
         )
         raise ConfigError(error.path, tuple(problems)) from None
+    note = published_key_note(active.config)
+    if note is None or published_key_note(config):
+        return config
+    warning = Problem("key", f"with revision {state.number}, {note}")
+    return replace(config, warnings=(*config.warnings, warning))
 
 
 def unit_warnings(config: Config) -> Iterator[ValidationIssue]:

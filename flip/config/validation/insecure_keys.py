@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import re
+from ipaddress import ip_address
 
-# The keys that appear in flip's documentation and sample files.
+from flip.config.values import Config
+
+# The keys that appear in flip's documentation and sample files, or ever did.
 PUBLISHED = (
     "secret",
     "a line that flip keygen prints",
     "a line of flip keygen",
     "replace this by a line of flip keygen",
+    "replace with the output of flip keygen",
 )
 FEW = 6  # distinct characters; 32 random bytes in base64 have at least twice as many
 
@@ -21,6 +25,22 @@ _PLACEHOLDER_PHRASE = re.compile(
     r"|shared|cluster|flip|default|example|sample|test|dummy|secret|key|keygen|password|passphrase"
     r"|passwd|pass|phrase|token|to|do|placeholder|demo|value|string|text|now|later|please))+"
 )
+
+
+def published_key_note(config: Config) -> str | None:
+    """Return a notice if a node accepts a published key, unless all servers are on loopback."""
+    published = [key for key in config.keys if key in PUBLISHED]
+    if not published:
+        return None
+    if all(ip_address(server.ip).is_loopback for server in config.servers.values()):
+        return None
+    steps = "'flip key --save' on every host, and then 'flip key --drop'"
+    if config.keys[0] in published:
+        steps = f"'flip key --rotate', {steps}"
+    return (
+        "the cluster accepts a key from flip's documentation, so anyone who can reach a node can"
+        f" run programs on it; run {steps}"
+    )
 
 
 def why_insecure(key: str) -> str | None:

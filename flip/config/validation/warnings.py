@@ -1,7 +1,8 @@
 """Configuration warnings: settings that are valid but probably mistakes.
 
-Each function in `RULES` examines a valid configuration, and the facts about this host in `Host`. A
-warning never prevents a start.
+Each function in `RULES` examines a valid configuration, and the facts about this host in `Host`.
+Those in `FILE_RULES` also need to know what the file spells out, and where. A warning never
+prevents a start.
 """
 
 from __future__ import annotations
@@ -28,8 +29,14 @@ from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
-from flip.config.validation import data_warnings
+from flip.config.validation import (
+    data_warnings,
+    duration_warnings,
+    effect_warnings,
+    parameter_warnings,
+)
 from flip.config.validation.insecure_keys import why_insecure
+from flip.config.validation.partial import PartialDocument
 from flip.config.values import Addressing, Check, Config, Problem, Program, System
 from flip.plurals import quantity
 
@@ -74,11 +81,18 @@ class Host:
 WarningRule = Callable[[Config, Host], Iterator[ValidationIssue]]
 
 
-def warnings(config: Config, host: Host) -> tuple[Problem, ...]:
-    """Return the warnings for a configuration, at most `MAX_PER_RULE` per rule plus a count."""
+def warnings(
+    config: Config, host: Host, parts: PartialDocument | None = None
+) -> tuple[Problem, ...]:
+    """Return the warnings for a configuration, at most `MAX_PER_RULE` per rule plus a count.
+
+    :param parts: the document from which `config` was built; without it, `FILE_RULES` are skipped.
+    """
+    results = [rule(config, host) for rule in RULES]
+    if parts is not None:
+        results += (rule(config, parts) for rule in FILE_RULES)
     reported: list[ValidationIssue] = []
-    for rule in RULES:
-        faults = rule(config, host)
+    for faults in results:
         reported += islice(faults, MAX_PER_RULE)
         left = sum(1 for _ in faults)
         if left:
@@ -147,9 +161,12 @@ def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of a cluster key that is insecure, short or world-readable."""
     weak = False
+    remedy = "generate one with 'flip keygen'"
+    if len(config.keys) > 1:
+        remedy = "remove it from the list or, after a rotation, run 'flip key --drop'"
     for number, key in enumerate(config.keys):
         reason = why_insecure(key)
-        message = f"this key is insecure: {reason}; generate one with 'flip keygen'"
+        message = f"this key is insecure: {reason}; {remedy}"
         if reason is None:
             if len(key) >= SHORT_KEY:
                 continue
@@ -239,18 +256,29 @@ def single_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
             yield ValidationIssue(("cluster", "system", name), message)
 
 
-def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a `hook_timeout` that is too short, also once a group's hooks share it."""
+def mounts(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a mount that should be on one node, but that no lease keeps from being on two."""
     for name, system in config.systems.items():
-        if system.provider is not None:
+        can_move = system.type in ONE_OWNER and len(config.servers_of(name)) > 1
+        if system.exclusive or not can_move:
             continue
-        path = ("cluster", "system", name)
-        if system.hook_timeout < SHORT_HOOK:
-            message = f"{system.hook_timeout * 1000:g} ms is too short for most hooks to start"
-            advice = hook_timeout_advice(system, SHORT_HOOK)
-            yield ValidationIssue((*path, "hook_timeout"), f"{message}; {advice}")
-        elif system.special:
-            yield from _short_group_hooks(system, path)
+        for at, unit in enumerate(system.units):
+            if unit.endswith((".mount", ".automount")):
+                message = (
+                    f"two hosts can mount {shown(unit)} at once in a partition, or if flip dies or"
+                    ' stalls, which corrupts a shared disk; for such a disk, set "exclusive": true'
+                    ' and "fence": "watchdog", and remove any kernel_lease or witness. A pair needs'
+                    " a third node for that, such as an arbiter"
+                )
+                yield ValidationIssue(("cluster", "system", name, "units", at), message)
+
+
+def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a `hook_timeout` that is too short once a group's hooks share it."""
+    for name, system in config.systems.items():
+        is_reported = system.hook_timeout < SHORT_HOOK  # by `duration_warnings`
+        if system.provider is None and system.special and not is_reported:
+            yield from _short_group_hooks(system, ("cluster", "system", name))
 
 
 def _short_group_hooks(system: System, path: JsonPath) -> Iterator[ValidationIssue]:
@@ -395,7 +423,7 @@ def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if each < SHORT_PING:
         message = (
             f"each of the six pings of a probe gets only {each * 1000:.1f} ms, which a busy host"
-            " can easily exceed; increase it"
+            " can easily exceed; increase it (durations are in milliseconds)"
         )
         yield ValidationIssue(("ping_timeout",), message)
 
@@ -510,6 +538,7 @@ RULES: tuple[WarningRule, ...] = (
     lasting_routes,
     loopback,
     single_servers,
+    mounts,
     lambda config, host: data_warnings.faults(config),
     lambda config, host: data_warnings.names(config),
     checks,
@@ -520,7 +549,9 @@ RULES: tuple[WarningRule, ...] = (
     groups,
     preferences,
     timing,
+    lambda config, host: duration_warnings.in_seconds(config),
     leases,
     record_size,
     memory,
 )
+FILE_RULES = (parameter_warnings.misplaced, effect_warnings.ineffective)
