@@ -34,6 +34,7 @@ from flip.membership.witness import Echo
 from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
+from flip.monitoring.expected_alarms import is_expected
 from flip.monitoring.impairments import ImpairmentReporter
 from flip.monitoring.local_moves import LocalMoves
 from flip.monitoring.membership_log import MembershipLogger
@@ -372,7 +373,12 @@ class Node(OrderedService):
         numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
         membership = self._make_membership(birth, boot, numbers)
         log = MembershipLogger(self._config, membership, journal)
-        self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
+        self._alarms = AlarmRegistry(
+            reactor,
+            journal,
+            lambda: derived_alarms(self.parts),
+            lambda alarm: is_expected(self.parts, alarm),
+        )
         consensus = self._make_consensus(boot, membership, log)
         was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
         hold_down = VoterHoldDown(config, reactor, journal, was_known)
@@ -600,6 +606,7 @@ class Node(OrderedService):
     def _maintain(self) -> None:
         self.journal.write_pending()  # retries failed writes
         self._alarms.publish()
+        self.parts.membership_log.check_unseen(self.reactor.seconds() - self.parts.started)
 
     def _duplicate_id(self, younger: bool) -> None:
         """Report a second process with this node's ID; exit if this one is the younger."""

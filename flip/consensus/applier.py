@@ -113,10 +113,10 @@ class RevisionApplier:
             following.addErrback(lambda failure: _log.failure("cannot apply a revision", failure))
 
     def raise_alarm(self, alarm: Alarm) -> None:
-        """Raise an alarm, and log it once."""
+        """Raise an alarm, which the registry logs at its severity if it lasts."""
         if self.alarm != alarm:
             self.alarm = alarm
-            _log.error("{text} [{code}]", text=str(alarm), code=alarm.code.value)
+            _log.info("{text} [{code}]", text=str(alarm), code=alarm.code.value)
 
     def clear(self, code: AlarmCode) -> None:
         """Clear the alarm if it has this code."""

@@ -175,7 +175,8 @@ class VoterHoldDown:
         left = self.until - self._clock.seconds()
         if left > 0:
             text = self._describe(left)
-            _log.warn("{text}", text=text)
+            log = _log.warn if self._forced else _log.info  # every first start has one
+            log("{text}", text=text)
             if not self._resumed:  # the previous run has recorded it
                 self._journal.note_event("silent", text)
             self._timers.start(left, self._end)

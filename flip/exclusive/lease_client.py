@@ -305,9 +305,12 @@ class LeaseClient:
         if permit is None:
             return
         if step.stage is ReleaseStage.BEGAN:
+            # Otherwise it is a retry, or the `down` with which every run begins.
+            was_serving = permit.is_serving(datum)
             permit.force(datum)
-            text = f"{system}: the lease watchdog is releasing {datum}: {step.details}"
-            self._note("guarded", text, EventDetails(system, (datum,)))
+            if was_serving:
+                text = f"{system}: forcing the release of {datum}: {step.details}"
+                self._note("guarded", text, EventDetails(system, (datum,)))
         self._notify(system, (datum,))
 
     def _checked_time(self) -> float:

@@ -55,6 +55,10 @@ class LeasePermit:
     def _leased(self, datum: str) -> bool:
         return self.claimant.permitted(datum, self._seconds())
 
+    def is_serving(self, datum: str) -> bool:
+        """Return whether a data point is started, and no forced release has begun."""
+        return datum in self._downs and datum not in self._forced
+
     def force(self, datum: str) -> None:
         """Record that the guard has begun a release, which a new lease does not call off."""
         self.claimant.forfeit((datum,))

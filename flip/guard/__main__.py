@@ -13,6 +13,7 @@ import resource
 import socket
 import sys
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING
@@ -61,6 +62,7 @@ def main() -> None:
         environ=os.environb,
         log_line=lambda text: _log_line(node, text),
         prepare=prepare,
+        log_critical=_critical_logger(node),
     )
     # Leave only the loop's descriptor, so that closing it really ends the connection.
     with open(os.devnull, "rb") as devnull:
@@ -87,6 +89,25 @@ def _restore_limits(niceness: int, limits: tuple[int, int]) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     with suppress(OSError):  # fails only for a negative niceness; SCHED_RESET_ON_FORK has set 0
         os.setpriority(os.PRIO_PROCESS, 0, niceness)
+
+
+def _critical_logger(node: str) -> Callable[[str], bool]:
+    """Return a function that sends a critical line to journald, if that takes it without a wait."""
+    from flip.escaping import escape_text
+    from flip.process.systemd import is_journal
+
+    def log_critical(text: str) -> bool:
+        if not is_journal(_STDERR, os.environ):
+            return False
+        line = f"<2>[flip-guard {node}] {escape_text(text)}\n"
+        try:
+            with socket.fromfd(_STDERR, socket.AF_UNIX, socket.SOCK_STREAM) as journal:
+                journal.send(line.encode("utf-8", "backslashreplace"), socket.MSG_DONTWAIT)
+        except OSError:
+            return False
+        return True
+
+    return log_critical
 
 
 def _log_line(node: str, text: str) -> None:

@@ -76,7 +76,7 @@ class GuardCore:
         report: Callable[[Report], None],
         device: WatchdogDevice | None = None,
     ) -> None:
-        self._keeper = DeviceKeeper(clock, device, report)
+        self._keeper = DeviceKeeper(clock, device, report, self._note)
         self._clock = clock
         self._hooks = hooks
         self._lock = lock

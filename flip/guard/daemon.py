@@ -29,7 +29,7 @@ from flip.guard import messages
 from flip.guard.deadlines import ArmedDeadlines
 from flip.guard.fallback import FallbackGuard
 from flip.guard.fence import KEEPALIVES, DeviceState
-from flip.guard.fencing import DeviceAccess, Fencing
+from flip.guard.fencing import DeviceAccess, Fencing, log_note
 from flip.guard.handle import GuardHandle, GuardLink
 from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
 from flip.guard.messages import Ended, Kill, Note, Order, OutputLine, Report, Started
@@ -423,7 +423,7 @@ class RemoteGuard:
                     self._deadlines.guard_released(report.point)
                 self._on_release(report)
             case Note(text):
-                _log.warn("lease watchdog: {text}", text=text)
+                log_note(text)
             case DeviceState():
                 if self.fencing is not None:
                     self.fencing.reported(report)
@@ -480,6 +480,4 @@ class RemoteGuard:
     def _report_problem(self, problem: str | None) -> None:
         if problem is None:
             _log.info("lease watchdog recovered")
-        else:
-            _log.error("lease watchdog: {trouble}", trouble=problem)
-        call_each(self._problem_observers, problem)
+        call_each(self._problem_observers, problem)  # a problem is logged as an alarm

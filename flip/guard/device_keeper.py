@@ -31,10 +31,12 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 
+from flip.abbreviation import few
 from flip.guard.drivers import PUNCTUAL
 from flip.guard.fence import (
     IN_USE,
     KEEPALIVES,
+    LEFTOVER,
     RESET_DELAY,
     Arming,
     DeviceState,
@@ -43,6 +45,7 @@ from flip.guard.fence import (
     UnusableDevice,
     WatchdogDevice,
 )
+from flip.guard.notes import CRITICAL
 
 INSPECTION = 2.0  # seconds between inspections of a device that is not armed
 RETRY = 0.05  # seconds between attempts to open a device that this node has left armed
@@ -74,6 +77,7 @@ class DeviceKeeper:
     Every active data point is in `ends`. The owner calls `act` after each event, and at `due`.
 
     :param device: None if no system will ever be fenced.
+    :param note: logs a line without blocking; it announces a reset when the keepalives end.
     :ivar ends: when the lease of each fenced data point ends, in seconds on the node's clock.
     :ivar keep_open: whether to hold the device until the reset, so that no other program feeds it.
     """
@@ -83,12 +87,15 @@ class DeviceKeeper:
         clock: Callable[[], float],
         device: WatchdogDevice | None,
         report: Callable[[DeviceState], None] = lambda state: None,
+        note: Callable[[str], None] = lambda note: None,
     ) -> None:
         self.ends: dict[Point, float] = {}
         self.keep_open = False
         self._clock = clock
         self._optional_device = device
         self._report = report
+        self._note = note
+        self._reset_announced = False
         # The settings.
         self._path: str | None = None  # the configured device
         self._wanted_delay = 0  # the delay to aim at (`wanted_timeout`); 0 until a system is fenced
@@ -219,6 +226,31 @@ class DeviceKeeper:
         if self._open and not self._active:  # this also ends a trial
             self._disarm()
         self._report_changes()
+        self._announce_reset()
+
+    def _announce_reset(self) -> None:
+        """Log that the rule has ended the keepalives, or that the reset is called off.
+
+        `due` wakes this process for the first keepalive that it must omit, so most of a timeout is
+        left. journald writes a critical line to the disk at once.
+        """
+        overdue = [
+            point
+            for point in self._active
+            # The daemon announces the leftovers when it starts.
+            if self.ends[point] != LEFTOVER and not self._may_feed(self._timeout, (point,))
+        ]
+        if overdue and not self._reset_announced:
+            self._reset_announced = True
+            names = few([f"{system}/{datum}" for system, datum in sorted(overdue)])
+            text = (
+                "the watchdog device will reset this host within seconds, unless the release of"
+                f" {names} ends first: the lease was not renewed"
+            )
+            self._note(CRITICAL + text)
+        elif self._reset_announced and not overdue and self._state is not _State.LEFT_ARMED:
+            self._reset_announced = False
+            self._note("the reset of this host is called off")
 
     def _report_changes(self) -> None:
         wanted_delay = 0
@@ -253,6 +285,7 @@ class DeviceKeeper:
         if self._open:
             self._close()
         self._active.clear()
+        self._reset_announced = False
         self._recorded = None
         self._record_was_read = True  # so that this process does not ask for the lock to read it
         self._record_is_current = False

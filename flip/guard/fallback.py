@@ -24,7 +24,7 @@ from flip.programs.call import HookCall, HookResult, pause
 from flip.programs.runner import Runner
 from flip.timers import Timers
 
-UNRESPONSIVE = "the lease watchdog did not respond in time"
+UNRESPONSIVE = "the lease watchdog is not running or does not respond, so the daemon runs the hook"
 TENDING = 0.05  # seconds between looks at the watchdog device
 BATCH = 8  # hooks started per event-loop iteration
 

@@ -21,10 +21,19 @@ from flip.guard.fence import (
     WatchdogDevice,
     wanted_timeout,
 )
+from flip.guard.notes import CRITICAL, INFO, without_severity
 from flip.log import Logger
 from flip.observers import call_each
 
 _log = Logger()
+
+
+def log_note(note: str) -> None:
+    """Log a note of a guard, or of the daemon in its place."""
+    text = without_severity(note)
+    prefix = note.removesuffix(text)
+    log = {CRITICAL: _log.critical, INFO: _log.info}.get(prefix, _log.warn)
+    log("lease watchdog: {text}", text=text)
 
 
 class DeviceAccess(NamedTuple):
@@ -53,7 +62,7 @@ class Fencing:
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:
-        self.keeper = DeviceKeeper(clock, access.device)
+        self.keeper = DeviceKeeper(clock, access.device, note=log_note)
         self.path: str | None = None
         self.state = DeviceState()
         self._device, self._locate = access
@@ -68,7 +77,7 @@ class Fencing:
         if arming is not None:
             self._want_delay(self._present_timeout(arming.path))
             self.keeper.extend(dict.fromkeys(arming.points, LEFTOVER))
-            _log.warn(
+            _log.critical(
                 "the previous run left {path} armed: this host is reset unless its fenced data"
                 " points are released within seconds",
                 path=arming.path,

@@ -28,6 +28,7 @@ from flip.guard.messages import (
     decode_order,
     encode,
 )
+from flip.guard.notes import CRITICAL, without_severity
 from flip.guard.takeover import LockWaiter
 
 # Kernel timers stop while the host is suspended, but deadlines keep running.
@@ -146,6 +147,7 @@ class Loop:
     :param lock: the path of the takeover lock.
     :param log_line: logs a line when the daemon is no longer there to do so.
     :param prepare: called in each child before exec.
+    :param log_critical: tries to log a critical line without blocking, and returns whether it did.
     """
 
     def __init__(
@@ -156,9 +158,11 @@ class Loop:
         environ: Mapping[bytes, bytes],
         log_line: Callable[[str], None],
         prepare: Callable[[], None],
+        log_critical: Callable[[str], bool] = lambda text: False,
     ) -> None:
         self._clock = clock
         self._log_line = log_line
+        self._log_critical = log_critical
         self._selector = selectors.DefaultSelector()
         # `_report` and `note` need `_channel`, but nothing calls them during construction.
         self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
@@ -212,6 +216,10 @@ class Loop:
             self._channel.close()
 
     def _report(self, report: Report) -> None:
+        # A stalled daemon would not log the announcement of a reset in time.
+        is_critical = isinstance(report, Note) and report.text.startswith(CRITICAL)
+        if is_critical and self._log_critical(_log_text(report)):
+            return
         if self._channel.open:
             self._channel.send(report)
         else:
@@ -255,7 +263,7 @@ def _log_text(report: Report) -> str:
         case OutputLine(system, event, datum, _, line):
             return f"{system}: {event} {datum} output: {line}"
         case Note(text):
-            return text
+            return without_severity(text)
         case DeviceState(armed=armed):
             return f"the watchdog device is {'armed' if armed else 'not armed'}"
         case Started() | Ended() | GuardPong():

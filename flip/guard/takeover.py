@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
 from flip.guard.interface import Point
+from flip.guard.notes import INFO
 from flip.guard.running import LONGEST
 
 POLL = 0.01  # seconds between attempts
@@ -77,7 +78,7 @@ class LockWaiter:
     def take(self, now: float, note: Callable[[str], None]) -> bool:
         """Try to take the lock, evicting an overdue holder; return whether this guard holds it.
 
-        :param note: called with a warning when the wait begins and on each eviction.
+        :param note: called with a line for the log when the wait begins and on each eviction.
         """
         if self.held:
             return True
@@ -110,7 +111,7 @@ class LockWaiter:
         """Handle a refusal: begin to wait, or kill a holder that has had its time."""
         if self._waiting_since is None:
             self._waiting_since = now
-            note("waiting for the previous instance to finish releasing resources")
+            note(f"{INFO}waiting for the previous instance to finish releasing resources")
         elif now - self._waiting_since > self.longest + EVICTION:
             self._waiting_since = now
             note("the previous instance did not exit in time; killing it")

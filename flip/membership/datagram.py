@@ -18,7 +18,7 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime, IUDPTransport
 from twisted.internet.protocol import DatagramProtocol
 
-from flip.errors import MalformedPacket, WireError
+from flip.errors import MalformedPacket, ReplayedPacket, WireError
 from flip.log import Logger
 from flip.membership.dissemination import SMALL, Dissemination
 from flip.membership.roster import Roster
@@ -303,7 +303,9 @@ class GossipProtocol(DatagramProtocol):
         cause = type(error).__name__
         self.traffic[f"dropped_{cause}"] += 1
         if self._rate_limit_allows(cause):
-            _log.warn(
+            # A packet that is overtaken when its sender calls `renumber` looks like a replay.
+            log = _log.info if isinstance(error, ReplayedPacket) else _log.warn
+            log(
                 "dropped a packet from {address}: {error} ({count} of this kind so far)",
                 address=_format_address(addr),
                 error=error,

@@ -8,7 +8,7 @@ the *failure votes* of the nodes that cannot reach it. Its *claims* say which da
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 import msgspec
@@ -128,6 +128,18 @@ def enough(votes: frozenset[str], quorum: int) -> bool:
 def voter_names(votes: Iterable[str]) -> list[str]:
     """Return the voters' display names, sorted by ID."""
     return [_PSEUDO_VOTER_NAMES.get(voter, voter) for voter in sorted(votes)]
+
+
+def describe_votes(votes: Collection[str], *, most: int, named: int) -> str:
+    """Say which nodes cannot reach a member. A witness probes nothing; it only answers a voter.
+
+    :param most: the longest list of nodes; of a longer one, only the first `named` are given.
+    """
+    nodes = sorted(voter for voter in votes if voter not in OUTSIDERS)
+    if len(nodes) > most:
+        nodes[named:] = [f"{len(nodes) - named} others"]
+    witnessed = ", while the witness responds" if WITNESS in votes else ""
+    return f"unreachable from {', '.join(nodes) or 'a peer'}{witnessed}"
 
 
 _PSEUDO_VOTER_NAMES = {WITNESS: "the witness", OPERATOR: "an operator"}

@@ -258,6 +258,6 @@ class Refusals:
             self._reactions[peer] = reaction
         alarm = self.alarm
         if alarm is not None and alarm != before:
-            _log.error("{text} [{code}]", text=str(alarm), code=AlarmCode.NODE_REJECTED.value)
+            _log.info("{text} [{code}]", text=str(alarm), code=AlarmCode.NODE_REJECTED.value)
         self._start_rounds()
         self._changed()

@@ -197,7 +197,7 @@ class Witnesses:
             latest = max(self.last, key=self.last.__getitem__)
             _log.info("witness {address} is reachable", address=latest)
         else:
-            _log.warn(
+            _log.info(  # the alarm follows
                 "no witness has responded for {timeout:g} s ({trouble})",
                 timeout=self._timeout,
                 trouble=self.trouble or "no error reported",

@@ -1,14 +1,14 @@
-"""The active alarms of a node, with an event when each is raised and cleared."""
+"""The active alarms of a node, with a log line and an event when each is raised and cleared."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.alarms import Alarm, AlarmCode
+from flip.alarms import Alarm, AlarmCode, Severity
 from flip.journal.journal import EventDetails, Journal
 from flip.log import LISTED, Logger
 from flip.plurals import quantity
@@ -49,15 +49,25 @@ class AlarmsMemory(Memory, frozen=True):
 class AlarmRegistry:
     """The alarms that components report, together with those derived from the node's state.
 
+    Each alarm is logged once at the level of its severity, so components do not log it themselves.
+
     :param alarms: returns the derived alarms.
+    :param is_expected: returns whether ordinary operation explains a derived alarm. As long as it
+        does, the alarm is logged only as information.
     """
 
     def __init__(
-        self, clock: IReactorTime, journal: Journal, alarms: Callable[[], Iterable[Alarm]]
+        self,
+        clock: IReactorTime,
+        journal: Journal,
+        alarms: Callable[[], Iterable[Alarm]],
+        is_expected: Callable[[Alarm], bool] = lambda alarm: False,
     ) -> None:
         self._clock = clock
         self._journal = journal
         self._derived = alarms
+        self._is_expected = is_expected
+        self._expected: frozenset[_Key] = frozenset()  # published, and expected ever since
         self._reported: dict[_Key, Alarm] = {}  # raised with `set`
         self._published: dict[_Key, Alarm] = {}  # active at the last `publish`
         self._inherited: dict[_Key, Alarm] = {}  # from the previous run, and not raised again yet
@@ -74,13 +84,14 @@ class AlarmRegistry:
             return
         if message is None:
             alarm = self._reported.pop((code, subject))
-            _log.info("alarm {code} was cleared: {text}", code=code.value, text=alarm.message)
+            if (code, subject) not in self._published:  # otherwise `publish` logs it
+                _log_end(alarm)
             if kind in ALSO_WHEN_CLEARED:
                 self._note(kind, f"cleared: {alarm.message}", alarm)
         else:
             alarm = self._reported[code, subject] = Alarm(code, message, subject)
-            _log.critical("{text} [{code}]", text=str(alarm), code=code.value)
             inherited = self._inherited.get((code, subject))
+            _log_alarm(alarm, is_news=before is None and inherited is None)
             already_recorded = inherited is not None and inherited.message == message
             if kind is not None and not already_recorded:
                 self._note(kind, message, alarm)
@@ -112,6 +123,7 @@ class AlarmRegistry:
         """
         before = self._inherited | self._published
         self._published = {(alarm.code, alarm.subject): alarm for alarm in self.active()}
+        self._log_derived(before)
         for key, alarm in self._published.items():
             if key not in before:
                 self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
@@ -123,7 +135,24 @@ class AlarmRegistry:
         }
         for key, alarm in before.items():
             if key not in self._published and key not in self._inherited:
+                _log_end(alarm)
                 self._note("alarm-ended", f"alarm cleared: {alarm.message} [{alarm.code}]", alarm)
+
+    def _log_derived(self, before: Container[_Key]) -> None:
+        """Log the derived alarms that are new, or that are no longer expected."""
+        expected = []
+        for key, alarm in self._published.items():
+            if key in self._reported:
+                continue  # `set` has logged it
+            is_new = key not in before
+            is_unlogged = is_new or key in self._expected
+            if (is_unlogged or key in self._inherited) and self._is_expected(alarm):
+                expected.append(key)
+                if is_new:
+                    _log_alarm(alarm, is_news=False)
+            elif is_unlogged:
+                _log_alarm(alarm, is_news=True)
+        self._expected = frozenset(expected)
 
     def memory(self) -> AlarmsMemory:
         """Return the alarms that the event history shows as raised."""
@@ -158,3 +187,15 @@ class AlarmRegistry:
             subject=alarm.subject or None,
         )
         self._journal.note_event(kind, text, about)
+
+
+def _log_alarm(alarm: Alarm, *, is_news: bool) -> None:
+    """Log an alarm at the level of its severity if it is news, and otherwise as information."""
+    log = _log.info
+    if is_news:
+        log = _log.critical if alarm.code.severity is Severity.CRITICAL else _log.warn
+    log("{text} [{code}]", text=str(alarm), code=alarm.code.value)
+
+
+def _log_end(alarm: Alarm) -> None:
+    _log.info("alarm {code} was cleared: {text}", code=alarm.code.value, text=alarm.message)

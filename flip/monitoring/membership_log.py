@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+from constantly import NamedConstant
+from twisted.logger import LogLevel
+
 from flip.config import ConfigSource
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
-from flip.log import Logger
-from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, voter_names
+from flip.log import Logger, few
+from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, describe_votes
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership
 from flip.plurals import portion
+from flip.wire.claims import Phase
 from flip.wire.eligibility import displayed_standing, penalty_changes
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
+STARTUP = 300.0  # seconds after this node's start within which its peers are expected to start
 # The words that messages use for some eligibility states.
 LABELS = {"fit": "healthy", "unfit": "unhealthy", "second": "second primary"}
 
@@ -29,6 +34,7 @@ class MembershipLogger:
         self._journal = journal
         self._had_quorum = False  # as last reported
         self._was_ready = False  # as last reported
+        self._awaits_peers = True  # until `STARTUP` has passed
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
         active = config.current
@@ -38,6 +44,38 @@ class MembershipLogger:
             f"waiting for quorum ({portion(active.quorum, total, 'node')}, including this one)"
         )
         self.note("started", f"{active.id} started (incarnation {incarnation}); {waiting}")
+        self._report_unreleased()
+
+    def _report_unreleased(self) -> None:
+        """Report the fenced data points that the previous run still had when it ended."""
+        for name in self._config.current.fenced_leases:
+            data = tuple(
+                held.datum
+                for held in self._journal.held()
+                if held.system == name and held.phase in (Phase.HELD, Phase.RELEASING)
+            )
+            if data:
+                text = (
+                    f"{name}: the previous run ended without releasing the fenced {few(data)}. The"
+                    " cause is unknown: a reset by the watchdog device, a power failure or a crash;"
+                    " see the end of that run's log"
+                )
+                self.warn("unreleased", text, EventDetails(name, data))
+
+    def check_unseen(self, uptime: float) -> None:
+        """Warn once about the peers that are still unknown `STARTUP` seconds after the start."""
+        if uptime < STARTUP or not self._awaits_peers:
+            return
+        self._awaits_peers = False
+        roster = self._membership.roster
+        unseen = [id for id in roster.others if roster[id].record is None]
+        if unseen:
+            _log.warn(
+                "no contact with {peers} in the {minutes:.0f} minutes since this node started;"
+                " start flip there, or check the network and the firewall",
+                peers=few(unseen),
+                minutes=uptime / 60,
+            )
 
     def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Log a warning and record it as an event."""
@@ -49,10 +87,11 @@ class MembershipLogger:
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
-    def _note_member(self, member: str, kind: str, text: str, *, routine: bool = False) -> None:
+    def _note_member(
+        self, member: str, kind: str, text: str, level: NamedConstant = LogLevel.info
+    ) -> None:
         """Log and record an event about a member; the pass that reacts to it writes it to disk."""
-        log = _log.debug if routine else _log.info
-        log("{text}", text=text)
+        _log.emit(level, "{text}", text=text)
         self._journal.note_event(kind, text, EventDetails(source=member), defer=True)
 
     def _changed(self, change: Change) -> None:
@@ -63,8 +102,12 @@ class MembershipLogger:
             self._report_confirmation(change.member)
         elif change.new_votes and not mine and change.state in (State.PROBABLY_DOWN, State.DOWN):
             self._report_votes(change)
+        crashed = not mine and _is_unannounced_restart(change)
+        if crashed:
+            self._report_crash(change)
         if change.state is change.state_before:
-            self._report_record(change)
+            if not crashed:
+                self._report_record(change)
         elif change.state is State.LEFT:
             self._note_member(
                 change.member, "left", f"{change.member} left: graceful shutdown complete"
@@ -75,6 +118,14 @@ class MembershipLogger:
                 change.member, "alive", f"{change.member} is alive (incarnation {incarnation})"
             )
 
+    def _report_crash(self, change: Change) -> None:
+        incarnation = change.record.incarnation if change.record else 0
+        text = (
+            f"{change.member} restarted (incarnation {incarnation}), and this node saw no graceful"
+            f" shutdown; the cause is unknown, see the log of {change.member}"
+        )
+        self._note_member(change.member, "restarted", text, LogLevel.warn)
+
     def _report_votes(self, change: Change) -> None:
         config = self._config.current
         votes = len(counted(change.votes, len(config.servers), config.quorum))
@@ -83,22 +134,24 @@ class MembershipLogger:
         # In a large cluster every node votes, and an event costs more than ten votes.
         if suspected and earlier_votes and config.quorum > SMALL_QUORUM:
             return
-        voters = voter_names(change.votes)
-        if len(voters) > 2 * SMALL_QUORUM:  # shorten the list only if that halves it
-            voters[SMALL_QUORUM:] = [f"{len(voters) - SMALL_QUORUM} others"]
+        # The list is shortened only if that halves it.
+        voters = describe_votes(change.votes, most=2 * SMALL_QUORUM, named=SMALL_QUORUM)
         tally = f"failure votes: {votes}, quorum: {config.quorum}"
-        text = f"unreachable from {', '.join(voters)} ({tally})"
+        text = f"{voters} ({tally})"
         if suspected:
             self._note_member(
                 change.member, "probably-down", f"{change.member} is probably down: {text}"
             )
         elif change.state_before is not State.DOWN:
-            self._note_member(change.member, "down", f"{change.member} is down: {text}")
+            level = LogLevel.warn
+            if change.record is None:
+                level = LogLevel.info
+                text += "; it may not have started yet"
+            self._note_member(change.member, "down", f"{change.member} is down: {text}", level)
 
     def _report_confirmation(self, member: str) -> None:
         text = f"an operator confirmed that {member} is down; this applies until {member} rejoins"
-        _log.critical("{text}", text=text)
-        self._journal.note_event("confirmed-down", text, EventDetails(source=member))
+        self.note("confirmed-down", text, EventDetails(source=member))
 
     def _report_record(self, change: Change) -> None:
         """Report the most significant change in the record of a peer whose state is the same."""
@@ -109,9 +162,8 @@ class MembershipLogger:
             return
         if before is None:
             text = f"discovered peer {member} (incarnation {after.incarnation})"
-            self._note_member(
-                member, "seen", text, routine=self._config.current.quorum > SMALL_QUORUM
-            )
+            is_large = self._config.current.quorum > SMALL_QUORUM
+            self._note_member(member, "seen", text, LogLevel.debug if is_large else LogLevel.info)
         elif after.boot != before.boot and after.status != Status.LEFT:
             self._note_member(
                 member, "restarted", f"{member} restarted (incarnation {after.incarnation})"
@@ -146,25 +198,54 @@ class MembershipLogger:
         total = len(self._config.current.servers)
         if membership.has_quorum != self._had_quorum:
             self._had_quorum = membership.has_quorum
-            reached = total - len(quorum_tracker.unreachable())
             if self._had_quorum:
                 self.note(
                     "in-touch", f"quorum established ({portion(needed, total, 'node')} required)"
                 )
             else:
-                nodes = portion(reached, total, "node")
-                reason = f"{nodes} reachable including this one, {needed} required"
-                if reached >= needed:
-                    reason = "waiting for fresh responses from peers"
-                elif reached >= quorum_tracker.needed(witnessed=True):  # a witness would suffice
-                    refused = membership.refusals.blocks_witness
-                    reason += (
-                        f" because {'a peer refuses it' if refused else 'no witness responds'}"
-                    )
-                effect = "this node acquires no resources until quorum is restored"
-                self.warn("out-of-touch", f"quorum lost: {reason}; {effect}")
+                self._report_quorum_loss(needed, total)
         if membership.ready != self._was_ready:
             self._was_ready = membership.ready
             if self._was_ready:
                 synced = "all peers have responded, left or timed out"
                 self.note("settled", f"ready: {synced}; applying resource placement")
+
+    def _report_quorum_loss(self, needed: int, total: int) -> None:
+        """Report what is missing. A loss that only graceful stops have caused is no incident."""
+        membership = self._membership
+        missing = membership.quorum_tracker.unreachable()
+        reached = total - len(missing)
+        if reached >= needed:
+            level = LogLevel.warn
+            reason = "waiting for fresh responses from peers"
+        else:
+            stopped = [id for id in missing if id in membership.roster.left]
+            silent = [id for id in missing if id not in membership.roster.left]
+            causes = [f"no response from {few(silent)}"] if silent else []
+            if reached >= membership.quorum_tracker.needed(witnessed=True):  # one would suffice
+                refused = membership.refusals.blocks_witness
+                causes.append("a peer refuses this node" if refused else self._silent_witnesses())
+            level = LogLevel.critical if causes else LogLevel.info
+            if stopped:
+                causes.append(f"{few(stopped)} stopped gracefully")
+            nodes = portion(reached, total, "node")
+            reason = (
+                f"{nodes} reachable including this one, {needed} required ({'; '.join(causes)})"
+            )
+        text = f"quorum lost: {reason}; this node acquires no resources until quorum is restored"
+        _log.emit(level, "{text}", text=text)
+        self._journal.note_event("out-of-touch", text)
+
+    def _silent_witnesses(self) -> str:
+        witness = self._config.current.witness
+        return f"no witness responds at {few(witness.addresses if witness else ())}"
+
+
+def _is_unannounced_restart(change: Change) -> bool:
+    """Return whether a new run has replaced one that was neither down nor known to be ending."""
+    before = change.record_before
+    after = change.record
+    if before is None or after is None or before.boot == after.boot:
+        return False
+    was_ending = before.status == Status.LEAVING or before.restart == RestartState.RESTARTING
+    return change.state_before.present and before.status != Status.LEFT and not was_ending

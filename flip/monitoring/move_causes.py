@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from flip.config import ConfigSource
-from flip.membership.member import OPERATOR, voter_names
+from flip.membership.member import OPERATOR, describe_votes
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.wire.eligibility import (
     EligibilityState,
@@ -300,11 +300,8 @@ def _absence(change: Change) -> Cause:
         return _stopped(member)
     if OPERATOR in change.votes:
         return Cause("confirmed-down", f"an operator confirmed that {member} is down")
-    voters = voter_names(change.votes)
-    if len(voters) > VOTERS_NAMED:
-        named = VOTERS_NAMED - 1  # the count takes the last place
-        voters[named:] = [f"{len(voters) - named} others"]
-    return Cause("down", f"{member} is down (unreachable from {', '.join(voters)})")
+    voters = describe_votes(change.votes, most=VOTERS_NAMED, named=VOTERS_NAMED - 1)
+    return Cause("down", f"{member} is down ({voters})")
 
 
 def restarted(member: str) -> Cause:

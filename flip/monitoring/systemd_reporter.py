@@ -112,7 +112,8 @@ class SystemdReporter:
         expects_quorum = now - self._last_quorum < quorum_wait
         if expects_quorum and now - self._began < STARTUP_LIMIT:
             return awaited
-        _log.warn(
+        log = _log.warn if expects_quorum else _log.info  # the first node to start has none
+        log(
             "still waiting for {awaited} after {seconds:.0f} s; reporting this node to systemd as"
             " started. Run 'flip health' before you restart another node",
             awaited=awaited,

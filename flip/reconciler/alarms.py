@@ -116,7 +116,7 @@ class ConfigMismatchAlarm:
             return
         self.alarm = alarm
         if alarm:
-            _log.error("{alarm}", alarm=alarm)
+            _log.info("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
         else:
             _log.info("all nodes run the same configuration again")
@@ -205,7 +205,7 @@ class NoHealthyNodeAlarm:
                 continue  # that says nothing about the node's health
             if alarm:
                 self.alarms[name] = alarm
-                _log.critical("{alarm}", alarm=alarm)
+                _log.info("{alarm}", alarm=alarm)
                 self._journal.note_event("nobody-fit", alarm, EventDetails(name))
             else:
                 del self.alarms[name]

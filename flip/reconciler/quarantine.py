@@ -430,7 +430,7 @@ class Quarantine:
         if isinstance(before, Free) and isinstance(stage, Quarantined):
             text = self._describe(stage.cause, description)
             text += " (run 'flip retry' to make it eligible now)"
-            _log.error("{text}", text=text)
+            _log.info("{text}", text=text)  # the alarm follows
             self._journal.note_event("gave-up", text, EventDetails(self._name))
             self._eligibility.add(stage.cause, (self._name,))
         elif isinstance(before, Quarantined) and isinstance(stage, Free):

@@ -312,7 +312,8 @@ class Roles:
         self._membership.own.amend(roles=encode_roles(reports))
 
     def _note(self, system: str, kind: str, text: str) -> None:
-        _log.warn("{text}", text=text)
+        log = _log.warn if kind == "barred" else _log.info
+        log("{text}", text=text)
         self._journal.note_event(kind, text, EventDetails(system))
 
 

@@ -22,6 +22,7 @@ from flip.log import Logger
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.readiness import Readiness
+from flip.reconciler.whole_systems import SERVING
 from flip.wire.eligibility import EligibilityState
 
 _log = Logger("flip.reconciler.system")  # JSON logs show this name as `module`
@@ -79,7 +80,15 @@ class SystemGates:
         """Update whether this node is isolated or leaving, and report a new isolation."""
         isolated = readiness.isolated and system.on_isolation == "release"
         if isolated and not self.ending:
-            text = f"{system.name}: this node is isolated (no quorum); releasing all resources"
-            _log.warn("{text}", text=text)
+            text = f"{system.name}: this node is isolated (no quorum)"
+            if self._serves(system.name):
+                text += "; releasing all resources, unless quorum returns first"
+                _log.warn("{text}", text=text)
+            else:
+                text += ", and serves nothing"
+                _log.info("{text}", text=text)
             self._journal.note_event("isolated", text, EventDetails(system.name))
         self.ending = isolated or readiness.leaves(system.name)
+
+    def _serves(self, name: str) -> bool:
+        return any(held.system == name and held.phase in SERVING for held in self._journal.held())

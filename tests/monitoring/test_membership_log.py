@@ -45,7 +45,9 @@ class MembershipLoggerTests(SynchronousTestCase):
         text = "me started (incarnation 5); waiting for quorum (2 of 3 nodes, including this one)"
         assert_that(self.journal.events(100)[0].text, equal_to(text))
 
-    def test_undetected_restart_of_a_peer_is_logged(self) -> None:
+    def test_restart_of_a_leaving_peer_is_no_crash(self) -> None:
+        self.others.publish("flip1", status=Status.LEAVING)
+        self.new_events()
         self.others.publish("flip1", incarnation=2, boot=2)
         expected = [("restarted", "flip1 restarted (incarnation 2)")]
         assert_that(self.new_events(), equal_to(expected))
@@ -131,14 +133,17 @@ class MembershipLoggerTests(SynchronousTestCase):
         self.others.accuse("flip1", "me", WITNESS)
         ((kind, text),) = self.new_events()
         assert_that(kind, equal_to("probably-down"))
-        assert_that(text, string_contains_in_order("flip1", "the witness, me", "votes: 1,"))
+        assert_that(
+            text,
+            string_contains_in_order("flip1", "from me, while the witness responds", "votes: 1,"),
+        )
 
-    def test_operator_confirmation_is_logged_as_critical(self) -> None:
+    def test_operator_confirmation_leaves_the_warning_to_its_alarm(self) -> None:
         with capturedLogs() as logs:
             self.others.accuse("flip1", OPERATOR)
         text = "an operator confirmed that flip1 is down; this applies until flip1 rejoins"
         assert_that(self.new_events(), equal_to([("confirmed-down", text)]))
-        assert_that([event["log_level"] for event in logs], equal_to([LogLevel.critical]))
+        assert_that([event["log_level"] for event in logs], equal_to([LogLevel.info]))
 
     def test_repeated_votes_are_not_logged(self) -> None:
         self.others.accuse("flip1", "flip2", "me")
@@ -182,7 +187,8 @@ class MembershipLoggerTests(SynchronousTestCase):
         ((kind, text),) = self.new_events()
         assert_that(kind, equal_to("out-of-touch"))
         assert_that(text, contains_string("1 of 3 nodes reachable including this one, 2 required"))
-        assert_that(logs[0]["log_level"], equal_to(LogLevel.warn))
+        assert_that(logs[0]["log_level"], equal_to(LogLevel.critical))
+        assert_that(text, contains_string("no response from flip1, flip2"))
 
     def test_quorum_loss_after_a_stall_mentions_fresh_responses(self) -> None:
         self.membership.become(has_quorum=True, ready=True)
