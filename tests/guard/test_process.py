@@ -444,7 +444,7 @@ class ReleaseTests(GuardTestCase):
         assert_that(self.ran(), equal_to(["alive", "down", "over", "down"]))
         notes = [r.text for r in reports + more if isinstance(r, Note)]
         assert_that(
-            notes, equal_to(["waiting for the previous instance to finish releasing resources"])
+            notes, equal_to(["<6>waiting for the previous instance to finish releasing resources"])
         )
 
     def test_malformed_order_makes_the_guard_release_and_exit(self) -> None:
