@@ -24,6 +24,7 @@ from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
 from flip.simulation.reactor import VirtualReactor
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, penalties
@@ -99,6 +100,29 @@ def _fails(machine: Machine, system: str, check: Check) -> bool:
     if check.role and not is_primary(machine, system):
         return True
     return affects(machine.check_faults.fails | machine.check_faults.hangs, system, check)
+
+
+def service_fails(machine: Machine, point: Point) -> bool:
+    """Return whether clients get no service from a data point although it is active on a machine.
+
+    This is the truth, so it does not matter whether flip has noticed the failure, or is paused.
+    It concerns the health checks; `Machine.whole` covers units that have crashed or hang.
+    """
+    name, _ = point
+    system = machine.config.systems.get(name)
+    if system is None:
+        return False
+    return any(_proves_outage(machine, name, check) for check in system.checks)
+
+
+def _proves_outage(machine: Machine, system: str, check: Check) -> bool:
+    """Return whether a check fails every time, in a way that does more than add a penalty."""
+    if check.penalty:
+        return False
+    faults = machine.check_faults
+    if check.timeout_penalty is not None and affects(faults.hangs, system, check):
+        return affects(faults.fails, system, check)
+    return _fails(machine, system, check)
 
 
 def is_primary(machine: Machine, system: str, config: Config | None = None) -> bool:

@@ -24,7 +24,7 @@ from flip.simulation.faults import KINDS
 from flip.simulation.playback import RecordedRun, record_run
 from flip.simulation.schedules import Schedule
 from tests.cli.case import CommandCase
-from tests.cluster.case import EXAMPLE_CONFIG
+from tests.cluster.case import CHECK, EXAMPLE_CONFIG, system
 from tests.matchers import all_of, has_entries, has_item, has_items, is_not
 
 ADDRESS_FAULTS = (
@@ -54,6 +54,30 @@ class SimulateCase(CommandCase):
         assert_that(self.simulate("--json", *options), equal_to(code), self.err.getvalue())
         value: dict[str, Any] = json.loads(self.out.getvalue())
         return value
+
+
+class FailingServiceTests(SimulateCase):
+    """A service that fails on all nodes, which keep their data points."""
+
+    def output(self, *options: str) -> str:
+        file = Path(self.mktemp())
+        file.write_text(json.dumps(system(check=CHECK)))
+        fault = "--fail-check", "flip,flip1@5", "--duration", "15"
+        assert_that(self.simulate(*fault, *options, config=str(file)), equal_to(0))
+        return self.out.getvalue()
+
+    def test_text_reports_the_outage(self) -> None:
+        text = self.output()
+        for words in ("SERVICE FAILS", "10.00 s", "service fails on flip", "2 data points end"):
+            assert_that(text, contains_string(words))
+
+    def test_json_reports_the_outage(self) -> None:
+        for point in json.loads(self.output("--json"))["data"]:
+            assert_that(point, has_entries(unanswered=[[5, 15]], failing_at_end=True))
+
+    def test_repeated_runs_report_the_outage(self) -> None:
+        text = self.output("--repeat", "2", "--workers", "1")
+        assert_that(text, contains_string("2 runs end with an owner whose service fails"))
 
 
 class ApplyTests(SimulateCase):

@@ -54,7 +54,7 @@ class RecordingCase(ClusterTestCase):
 
     def own(self, id: str, begin: float, end: float | None = None) -> None:
         """Record a machine as the live owner of TWO from `begin`, until `end` if given."""
-        for where in (self.recording.served, self.recording.live):
+        for where in (self.recording.served, self.recording.live, self.recording.answering):
             series = where.setdefault((id, POINT), Series(False))
             series.set(begin, True)
             if end is not None:

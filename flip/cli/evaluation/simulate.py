@@ -178,10 +178,15 @@ def _run_often(args: argparse.Namespace, simulation: SimulationInput) -> int:
     else:
         show_spreads(Page(), spread, answers)
     if args.picture is not None and not interrupted:
-        # A violation is worse than any outage. Only results were kept, so repeat that seed.
-        worst = max(answers, key=lambda result: (result.violation is not None, result.longest_gap))
+        # Only results were kept, so repeat that seed.
+        worst = max(answers, key=_severity)
         _draw(args.picture, simulation.play(replace(simulation.schedule, seed=worst.seed)))
     return INTERRUPTED if interrupted else _status(answers)
+
+
+def _severity(result: Answers) -> tuple[bool, float]:
+    """Return a sort key that is greater for a worse run; a violation is worse than any outage."""
+    return result.violation is not None, max(result.longest_gap, result.longest_unanswered)
 
 
 def _draw(path: Path, recorded: RecordedRun) -> None:

@@ -6,6 +6,7 @@ The results of a data point are intervals of these kinds:
 
 - `gaps`: it has no live owner. `nowhere`: no machine serves it, with or without a running flip.
 - `unanswered`: the machine that receives its clients' traffic does not serve it.
+- `failing`: the same, because the service on that machine fails.
 - `together`: it has two owners that reach each other. `apart`: two that do not (split brain).
 - `leftover`: a machine on which flip does not run serves it, in addition to an owner.
 """
@@ -24,7 +25,7 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.playback import RecordedRun
 from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
 from flip.simulation.report.answers import Answers, Ownership, Traffic
-from flip.simulation.report.series import Interval, total
+from flip.simulation.report.series import Interval, total, union
 from flip.simulation.report.timeline import Tone, timeline
 
 if TYPE_CHECKING:
@@ -46,6 +47,7 @@ TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "NO LIVE OWNER": lambda point: point.gaps,
     "NO ANSWER": lambda point: point.unanswered,
     "UNSERVED": lambda point: point.nowhere,
+    "SERVICE FAILS": lambda point: point.failing,
     "TWO OWNERS": lambda point: point.together,
     "SPLIT BRAIN": lambda point: point.apart,
     "LEFTOVER": lambda point: point.leftover,
@@ -171,7 +173,8 @@ def _severity(point: Ownership) -> tuple[bool, float, float, int]:
     """Return a sort key that is greater for a data point that fared worse."""
     with_two_owners = total(point.together) + total(point.apart)
     ends_ownerless = not (point.live_at_end or point.removed)
-    return ends_ownerless, total(point.gaps), with_two_owners, point.moves
+    outage = total(union(point.gaps + point.unanswered))
+    return ends_ownerless or point.failing_at_end, outage, with_two_owners, point.moves
 
 
 def _at_end(point: Ownership) -> Cell:
@@ -180,7 +183,10 @@ def _at_end(point: Ownership) -> Cell:
     dead_owners = ", ".join(id for id in point.owners if id not in point.live_owners)
     if point.live_at_end:
         also = f" (also {dead_owners})" if dead_owners else ""
-        return Cell(", ".join(point.live_owners) + also, "green")
+        owners = ", ".join(point.live_owners) + also
+        if point.failing_at_end:
+            return Cell(f"service fails on {owners}", "bold red")
+        return Cell(owners, "green")
     return Cell(f"no live owner (on {dead_owners})" if dead_owners else "unserved", "bold red")
 
 
@@ -219,6 +225,9 @@ def _show_verdict(page: Page, answers: Answers) -> None:
     if count := len(answers.ownerless):
         subject = quantity(count, "data point ends", "data points end")
         page.line(Cell(f"{subject} without a live owner.", "bold red"))
+    if count := len(answers.failing):
+        subject = quantity(count, "data point ends", "data points end")
+        page.line(Cell(f"{subject} with an owner whose service fails.", "bold red"))
     if answers.violation is not None:
         page.line(Cell("The run was aborted because a safety rule was violated:", "bold red"))
         for line in answers.violation.splitlines():
@@ -264,6 +273,12 @@ def _show_seeds(page: Page, runs: Sequence[Answers]) -> None:
             Cell(f"{len(ownerless)} runs end with data points without a live owner", "bold red"),
             f", seeds {seeds}",
         )
+    failing = [run for run in runs if run.failing]
+    if failing:
+        seeds = ", ".join(str(run.seed) for run in failing[:_MOST_SEEDS])
+        subject = quantity(len(failing), "run ends", "runs end")
+        text = f"{subject} with an owner whose service fails"
+        page.line(Cell(text, "bold red"), f", seeds {seeds}")
 
 
 def _show_groups(

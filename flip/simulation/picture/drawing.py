@@ -100,6 +100,8 @@ def summary(answers: Answers) -> str:
     ]
     if answers.ownerless:
         parts.append(f"{quantity(len(answers.ownerless), 'data point')} ownerless at the end")
+    if answers.failing:
+        parts.append(f"{quantity(len(answers.failing), 'data point')} failing at the end")
     overlaps = [span.length for point in answers.data for span in (*point.together, *point.apart)]
     if max(overlaps, default=0) >= BRIEF:
         parts.append(f"longest with two owners: {max(overlaps):.2f} s")

@@ -91,6 +91,11 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     for gap in _gaps(point, plot.end):
         if gap.length >= NOTABLE:
             _label_gap(plot, gap, spans, y)
+    failing = (part for interval in point.failing for part in without(interval, point.gaps))
+    for interval in failing:  # a gap has its own label
+        for text in (f"service fails {_seconds(interval)}", _seconds(interval)):
+            if _label(plot, interval, text, y, fill="#ffffff", halo=PROBLEM):
+                break
     for overlap in overlaps:
         _draw_overlap(plot, name, overlap, y)
 

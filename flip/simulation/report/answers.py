@@ -42,7 +42,7 @@ class Ownership:
     :ivar gaps: the intervals after `placed` without a live owner.
     :ivar unanswered: the intervals after `placed` in which clients got no answer, because the
         machine that received their traffic did not serve it, whether or not flip ran there.
-    :ivar nowhere: the intervals after `placed` in which no machine served it.
+    :ivar nowhere: the intervals after `placed` in which no machine could have answered them.
     :ivar together: the intervals with two owners that were running and connected.
     :ivar apart: the intervals with two owners that could not reach each other (split brain).
     :ivar leftover: the intervals in which a machine without a process served it alongside an owner.
@@ -52,6 +52,9 @@ class Ownership:
     :ivar live_owners: the live owners among `owners`.
     :ivar added: when it was added to the configuration.
     :ivar removed: whether it was removed from the configuration.
+    :ivar failing: the parts of `unanswered` in which it was active on a machine, but the service
+        there failed.
+    :ivar failing_at_end: whether the run ends in such an interval.
     """
 
     system: str
@@ -69,6 +72,8 @@ class Ownership:
     live_owners: list[str] = field(default_factory=list)
     added: float = 0.0
     removed: bool = False
+    failing: list[Interval] = field(default_factory=list)
+    failing_at_end: bool = False
 
     @property
     def live_at_end(self) -> bool:
@@ -127,6 +132,11 @@ class Answers:
     def ownerless(self) -> list[Ownership]:
         """The data points that end without a live owner."""
         return [point for point in self.data if not (point.live_at_end or point.removed)]
+
+    @property
+    def failing(self) -> list[Ownership]:
+        """The data points that end with an owner whose service fails."""
+        return [point for point in self.data if point.failing_at_end]
 
     def as_json(self) -> dict[str, Any]:
         """Return all results as JSON data; an interval is a pair of its start and end."""

@@ -38,10 +38,11 @@ class Ownerships:
         for interval, ids in recording.sound.spans(recording.end):
             for id in ids:
                 self._sound[id].append(interval)
-        # By data point, then by machine; `Recording` defines the three.
+        # By data point, then by machine; `Recording` defines them.
         self._served = _by_point(recording.served)
         self._live = _by_point(recording.live)
         self._answering = _by_point(recording.answering)
+        self._failing = _by_point(recording.failing)
         self._plan_cache: dict[tuple[str, frozenset[str], bytes], Planned] = {}
 
     def __iter__(self) -> Iterator[Ownership]:
@@ -72,16 +73,19 @@ class Ownerships:
             ownership.placed = live[0].begin
             since = Interval(ownership.placed, end)
             gaps = without(since, live)
-            unanswered = without(since, self._answered(point))
+            unanswered = without(since, self._while_asked(point, self._answering[point]))
             served = (
                 interval
-                for series in self._served[point].values()
+                for series in self._answering[point].values()
                 for interval in series.when(True, end)
             )
             nowhere = without(since, served)
             ownership.gaps = common(gaps, configured)
             ownership.unanswered = common(unanswered, configured)
             ownership.nowhere = common(nowhere, configured)
+            failing = self._while_asked(point, self._failing[point])
+            ownership.failing = common(failing, ownership.unanswered)
+            ownership.failing_at_end = any(interval.end == end for interval in ownership.failing)
         sharing = self._recording.sharing.get(point)
         if sharing is not None:
             ownership.together = sharing.when(Sharing.TOGETHER, end)
@@ -101,11 +105,11 @@ class Ownerships:
             if name in config.systems and datum in config.systems[name].points
         )
 
-    def _answered(self, point: Point) -> Iterator[Interval]:
-        """Yield the intervals in which the machine receiving a data point's traffic served it."""
+    def _while_asked(self, point: Point, flags: Mapping[str, Series[bool]]) -> Iterator[Interval]:
+        """Yield the intervals in which a machine had its flag set, and received the traffic."""
         single = TOPOLOGIES[self._recording.points[point].type].single_owner
         asked = self._recording.asked.get(point)
-        for id, series in self._answering[point].items():
+        for id, series in flags.items():
             times = series.when(True, self._end)
             if single:  # only the machine that has announced it last receives the traffic
                 times = common(times, asked.when(id, self._end)) if asked is not None else []

@@ -15,6 +15,7 @@ period                       served  answering  live
 ===========================  ======  =========  ====
 `alive` is running           yes     no         no
 `alive` has succeeded        yes     yes        yes
+the service fails its check  yes     no         yes
 the daemon has been killed   yes     yes        no
 `down` is running            yes     no         no
 ===========================  ======  =========  ====
@@ -36,7 +37,7 @@ from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.reconciler.candidates import candidates
 from flip.simulation.faults import Fault, read
-from flip.simulation.health import advertised_penalty
+from flip.simulation.health import advertised_penalty, service_fails
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import Point, provided
@@ -202,6 +203,7 @@ class Recording(WorldObserver):
         success of `alive` until `down` starts or the process exits other than for a graceful
         restart, except while a link is down.
     :ivar answering: like `live`, but as a client sees it, so the process need not still run.
+    :ivar failing: true while `answering` is false only because the service fails.
     :ivar asked: by single-owner data point, the machine that receives its traffic: the last one to
         announce it or to complete `alive`.
     :ivar sharing: the kind of overlap, for each single-owner data point that ever had two owners.
@@ -233,6 +235,7 @@ class Recording(WorldObserver):
         self.served: dict[tuple[str, Point], Series[bool]] = {}
         self.live: dict[tuple[str, Point], Series[bool]] = {}
         self.answering: dict[tuple[str, Point], Series[bool]] = {}
+        self.failing: dict[tuple[str, Point], Series[bool]] = {}
         self.asked: dict[Point, Series[str | None]] = {}
         self.sharing: dict[Point, Series[Sharing]] = {}
         self.sent: Counter[str] = Counter()
@@ -247,6 +250,8 @@ class Recording(WorldObserver):
         self._confirmed_live: set[tuple[str, Point]] = set()
         # The input of `answering`: the same, but an entry survives any exit of the process.
         self._activated: set[tuple[str, Point]] = set()
+        self._offered: set[tuple[str, Point]] = set()  # either `answering` or `failing`
+        self._services_stale = False  # a fault or a change in this step may affect `failing`
         self._by_hooks: set[str] = set()  # the systems without the address provider
         self._restarting: set[str] = set()  # the machines in a graceful restart
         # The values last recorded, with which a change is detected.
@@ -276,6 +281,7 @@ class Recording(WorldObserver):
 
     def reconfigured(self, machine: Machine) -> None:
         self._apply_config(self._world.base)
+        self._services_stale = True
         self._mark_stale()
         if machine.id in self.process_states:
             self.answers.append(Answer(self._world.now, machine.id, refusal=None))
@@ -309,6 +315,7 @@ class Recording(WorldObserver):
 
     def fault(self, text: str, began: bool) -> None:
         self.faults.append(FaultMark(self._world.now, text, began))
+        self._services_stale = True
         self._mark_stale()
 
     def process_changed(self, machine: Machine) -> None:
@@ -437,7 +444,15 @@ class Recording(WorldObserver):
         self._record_flag(self.live, machine, point, is_whole and key in self._confirmed_live)
         # The kernel responds on an address as soon as it is added.
         is_activated = key in self._activated or system not in self._by_hooks
-        self._record_flag(self.answering, machine, point, is_whole and is_activated)
+        _set_membership(self._offered, key, is_whole and is_activated)
+        self._update_service(machine, point)
+
+    def _update_service(self, machine: Machine, point: Point) -> None:
+        """Record whether a data point is now `answering` or `failing` on a machine."""
+        is_offered = (machine.id, point) in self._offered
+        fails = is_offered and service_fails(machine, point)
+        self._record_flag(self.answering, machine, point, is_offered and not fails)
+        self._record_flag(self.failing, machine, point, fails)
 
     def _record_flag(
         self,
@@ -452,6 +467,10 @@ class Recording(WorldObserver):
             by_machine_and_point.setdefault(key, Series(False)).set(self._world.now, value)
 
     def stepped(self, now: float) -> None:
+        if self._services_stale:
+            self._services_stale = False
+            for id, point in sorted(self._offered):
+                self._update_service(self._world.machines[id], point)
         if self._world.network.changes != self._evaluated_changes:
             self._evaluated_changes = self._world.network.changes
             self.sound.set(now, frozenset(self._find_sound()))

@@ -79,6 +79,10 @@ SEES = {
     State.ALIVE: Verb("sees {what} alive again", "see {what} alive again", Tone.GOOD),
 }
 HOLDS = Verb("holds {what}", "hold {what}", Tone.GOOD)
+SERVICE_FAILS = Verb(
+    "holds {what}, but its service fails", "hold {what}, but their services fail", Tone.BAD
+)
+SERVICE_RECOVERS = Verb("serves {what} again", "serve {what} again", Tone.GOOD)
 RELEASES = Verb("releases {what}", "release {what}")
 LINK_DOWN = Verb("loses the link on {what}", "lose the link on {what}", Tone.BAD)
 LINK_UP = Verb("regains the link on {what}", "regain the link on {what}", Tone.GOOD)
@@ -206,6 +210,7 @@ def _events(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     yield from _of_quorum(recording)
     yield from _of_units_and_hooks(recording, naming)
     yield from _of_ownership(recording, naming)
+    yield from _of_services(recording, naming)
     yield from _of_kernels(recording, naming)
     yield from _of_reconfigurations(recording)
     yield from _of_eligibility(recording)
@@ -236,6 +241,16 @@ def _of_ownership(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
         for at, serves in served.changes[1:]:
             if not serves:
                 yield at, id, RELEASES, (naming.point(point),)
+
+
+def _of_services(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
+    for (id, point), failing in recording.failing.items():
+        answering = recording.answering.get((id, point))
+        for at, fails in failing.changes[1:]:
+            if fails:
+                yield at, id, SERVICE_FAILS, (naming.point(point),)
+            elif answering is not None and answering.at(at):
+                yield at, id, SERVICE_RECOVERS, (naming.point(point),)
 
 
 def _of_kernels(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
