@@ -1,14 +1,19 @@
 """Files to import, and the base class of tests that convert them."""
 
+from contextlib import suppress
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string
+from hamcrest import assert_that, contains_string, empty
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cli.installation import import_settings
+from flip.config.loading import assemble
+from flip.errors import ConfigError
 from flip.importer import report
 from flip.importer.keepalived.conversion import convert
 from flip.importer.model import ImportOptions
 from flip.importer.source import ImportRefused
+from tests.config.case import unsafe_settings
 
 NODES = {"a": "192.0.2.1", "b": "192.0.2.2"}
 WITNESS = ("192.0.2.254",)
@@ -56,6 +61,16 @@ def halves(lines="", *, top="", a="priority 110", b="priority 100", **options):
     return [top + instance(f"{own};{lines}", **options) for own in (a, b)]
 
 
+def assert_no_unsafe_settings(conversion, options):
+    settings = import_settings._settings(conversion, options, 2200) | {"key": "any"}
+    with suppress(ConfigError):  # the command refuses to write such a file
+        config = assemble("flip.json", settings, id=min(conversion.nodes), needs_socket=False)
+        warnings = unsafe_settings(config, settings)
+        if len(config.servers) == 2:  # a pair cannot protect a mount
+            warnings = [warning for warning in warnings if ".units[" not in warning]
+        assert_that(warnings, empty())
+
+
 class ConversionCase(SynchronousTestCase):
     def convert(self, *texts, options=PAIR):
         self.directory = Path(self.mktemp())
@@ -65,6 +80,7 @@ class ConversionCase(SynchronousTestCase):
             path.write_text(text.replace(";", "\n"))
         self.result = convert([*map(str, paths)], options)
         self.report = self.plain(report.full(self.result))
+        assert_no_unsafe_settings(self.result, options)
         return self.result
 
     def plain(self, text):

@@ -15,7 +15,7 @@ from hamcrest import (
 
 from flip.importer.model import Disposition, ImportOptions
 from flip.importer.vippy import convert
-from tests.importer.case import OPTIONS
+from tests.importer.case import OPTIONS, assert_no_unsafe_settings
 from tests.importer.files import FileTestCase
 
 EVERYTHING = """\
@@ -60,6 +60,7 @@ class VippyTestCase(FileTestCase):
 class ConversionTests(VippyTestCase):
     def test_settings_and_vips_are_converted_without_the_secret(self):
         result = convert([self.write(EVERYTHING)], OPTIONS)
+        assert_no_unsafe_settings(result, OPTIONS)
         expected = {"gossip_interval": 250, "ping_timeout": 2000, "log_level": "warning"}
         assert_that(result.settings, equal_to(expected))
         data = [
