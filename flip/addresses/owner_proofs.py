@@ -62,6 +62,8 @@ class OwnerProofs:
     :ivar peer: the other node, while `systems` is not empty.
     :ivar systems: the names of the systems to which R12 applies.
     :ivar proven: called with a data point that the peer serves, with at least this node's right.
+    :ivar proven_at: by system, when this node sent the challenge that the peer has last answered.
+    :ivar outranked_at: by system, when the peer has last shown a better right than this owner.
     """
 
     def __init__(
@@ -79,6 +81,8 @@ class OwnerProofs:
         self.peer = ""
         self.systems: set[str] = set()
         self.proven: Callable[[Point], None] = lambda point: None
+        self.proven_at: dict[str, float] = {}
+        self.outranked_at: dict[str, float] = {}
         self._clock = clock
         self._kernel = kernel
         self._rng = rng
@@ -133,6 +137,8 @@ class OwnerProofs:
             return
         challenge = self._challenges.pop(nonce)
         if not self._is_overtaken(challenge):
+            system, _ = challenge.point
+            self.proven_at[system] = challenge.sent
             self.proven(challenge.point)
 
     def _proven_nonce(self, interface: str, ip: str, data: bytes) -> int | None:
@@ -173,7 +179,11 @@ class OwnerProofs:
     def _answer(self, held: ManagedPoint, token: ProofToken) -> None:
         """Send a proof, if this node serves the data point and is not outranked."""
         rank = self._rank(held.point)
-        if not self._serves(held) or token.rank.beats(rank):
+        system, _ = held.point
+        if not self._serves(held):
+            return
+        if token.rank.beats(rank):
+            self.outranked_at[system] = self._clock.seconds()
             return
         self._discard(lambda challenge: challenge.point == held.point)
         self._send(held.assignment, ProofToken(TokenKind.PROOF, rank, token.nonce))
@@ -181,7 +191,6 @@ class OwnerProofs:
         if challenger_holds:
             self._announce([held])  # the peer has drawn the clients, and is about to release (R6)
         else:  # the peer is leaving it to this node
-            system, _ = held.point
             self._kept[system] = self._clock.seconds()
 
     def _serves(self, held: ManagedPoint) -> bool:

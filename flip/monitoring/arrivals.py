@@ -67,6 +67,8 @@ def arrivals(
             for datum, phase in claims.items()
             if phase is Phase.HELD
         )
+        if not membership.roster.present(id):
+            served |= _proven(node, held, since)
         responded = membership.quorum_tracker.last_any_ack.get(id, -math.inf)
         if held and id != node.config.id and responded < since:
             membership.detector.probe_soon([id])
@@ -81,6 +83,12 @@ def arrivals(
         vacant=[point for point in pending if point not in started],
         unconfirmed={point: started[point] for point in pending if point in started},
     )
+
+
+def _proven(node: NodeParts, held: set[Point], since: float) -> set[Point]:
+    """Return the data points of a peer without gossip that has answered on their link (R12)."""
+    proven_at = node.addresses.proofs.proven_at if node.addresses else {}
+    return {(name, datum) for name, datum in held if proven_at.get(name, -math.inf) >= since}
 
 
 def _unconfirmed(node: NodeParts, held: set[Point], reported: frozenset[Point]) -> set[Point]:

@@ -147,7 +147,9 @@ def _last_resort(node: NodeParts, name: str) -> Iterator[str]:
     candidates = view.candidates(name).servers
     # A primary whose role check gets no answer remains the owner, candidate or not (R11).
     is_assigned = node.config.id in candidates or view.keeps_unconfirmed(name)
-    keeps_serving = is_assigned and bool(node.reconciler.systems[name].wanted)
+    wanted = node.reconciler.systems[name].wanted
+    has_data = any((name, datum) not in view.yielded for datum in wanted)
+    keeps_serving = is_assigned and has_data and not _is_giving_way(node, name)
     drained = _drained_peers(node, name)
     goes_to_drained_peer = bool(system.data) and not candidates.isdisjoint(drained)
     if keeps_serving and system.role_check:
@@ -159,6 +161,18 @@ def _last_resort(node: NodeParts, name: str) -> Iterator[str]:
         )
     elif keeps_serving:
         yield f"no other node is eligible for {name}, so this node keeps serving it"
+
+
+def _is_giving_way(node: NodeParts, name: str) -> bool:
+    """Return whether the peer of a pair without gossip is taking a system over (R12).
+
+    The peer shows a better right on the link, waits for one `ping_timeout`, and then acquires.
+    """
+    outranked_at = node.addresses.proofs.outranked_at.get(name) if node.addresses else None
+    if outranked_at is None:
+        return False
+    takeover = node.config.ping_timeout + step_allowance(node.config.systems[name])
+    return node.clock.seconds() - outranked_at < takeover
 
 
 def _drained_peers(node: NodeParts, name: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import groupby
 from random import Random
 from unittest.mock import patch
 
@@ -10,6 +11,7 @@ from hamcrest import assert_that, empty, equal_to, has_item
 from flip.addresses.conflicts import REPORT_DELAY
 from flip.addresses.yielding import MISSES
 from flip.alarms import Severity
+from flip.monitoring.drain_progress import drain_progress
 from flip.monitoring.ownership import where
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
@@ -381,3 +383,34 @@ class NeverBothTests(PairCase):
             world.run_until(is_over, 30)
         world.run(SETTLING)
         assert_that(world[OWNER].held() & world[STANDBY].held(), empty())
+
+
+class DrainWaitTests(PairCase):
+    """What `flip drain --wait` sees."""
+
+    def states(self, world, id, seconds=5):
+        """Drain a node, and return the successive states of its progress."""
+        inject(world, f"drain {id}")
+        began = world.now
+        states = []
+        while world.now < began + seconds:
+            world.run(0.4)
+            states.append(drain_progress(world[id].node.parts, None, world.now - began).state)
+        return [state for state, _ in groupby(states)]
+
+    def test_handover_over_the_link_ends_as_served(self):
+        assert_that(self.states(self.split(), OWNER), equal_to(["moving", "served"]))
+
+    def test_standby_has_nothing_to_hand_over(self):
+        assert_that(self.states(self.split(), STANDBY, 1), equal_to(["served"]))
+
+    def test_proofs_from_before_the_drain_do_not_count(self):
+        world = self.split()
+        world[OWNER].kill()
+        assert_that(self.states(world, STANDBY), equal_to(["moving", "blocked"]))
+
+    def test_drain_is_blocked_if_the_peer_dies_during_the_handover(self):
+        world = self.split()
+        self.states(world, OWNER, 0.5)
+        world[STANDBY].kill()
+        assert_that(self.states(world, OWNER, 30), equal_to(["moving", "blocked"]))
