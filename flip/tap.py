@@ -16,7 +16,7 @@ from twisted.python import usage
 from flip import log
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError, FlipError
-from flip.process import pidfile, realtime, reexec
+from flip.process import pidfile, realtime, reexec, start_report
 from flip.process.heap import collector_paused
 from flip.process.output import Output, print_error
 from flip.process.reactor import daemon_reactor
@@ -77,6 +77,8 @@ def makeService(options: Mapping[str, Any]) -> IService:
     twistd = getattr(options, "parent", None) or {}  # its options; empty for other callers
     if twistd.get("nodaemon"):  # otherwise the daemon's session does not exist yet
         realtime.precede()  # now, because the imports are most of a start
+    elif twistd:
+        start_report.install()
     with collector_paused():
         # Before anything else imports Twisted's transports.
         # An application that embeds a node passes a plain mapping instead of `Options`.

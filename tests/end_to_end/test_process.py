@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import pty
 import signal
+import socket
 import subprocess
 
-from hamcrest import assert_that, empty, equal_to
+from hamcrest import assert_that, empty, equal_to, matches_regexp
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.config import load
 from flip.demo.cluster import environment
 from tests.end_to_end.single_node import ID, SingleNode
 from tests.launcher import node_command
@@ -44,6 +46,22 @@ class ProcessTests(SynchronousTestCase):
         pidfile.write_text(f"{os.getppid()}")
         self.node.launch("-n", f"--pidfile={pidfile}")
         self.node.await_served()
+
+    def test_daemonized_start_on_a_busy_port_prints_the_whole_message(self) -> None:
+        path = self.node.write()
+        server = load(path, id=ID).me
+        options = f"--pidfile={self.node.root / 'pid'}", f"--logfile={self.node.log}"
+        with socket.socket(type=socket.SOCK_DGRAM) as busy:
+            busy.bind((server.ip, server.port))
+            result = subprocess.run(
+                node_command(path, options=options),
+                env=environment(os.environ),
+                capture_output=True,
+                text=True,
+                check=False,
+            )
+        assert_that(result.returncode, equal_to(1))
+        assert_that(result.stderr, matches_regexp(r"(?m)^flip: .*set bind"))
 
     def test_sighup_reloads_a_daemon_started_from_a_terminal(self) -> None:
         pidfile = self.node.root / "pid"
