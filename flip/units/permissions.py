@@ -134,6 +134,17 @@ def read(root: Path) -> Permissions:
     )
 
 
+def installed_user(root: Path) -> str | None:
+    """Return the user who has the installed permissions, or None if no rule names one.
+
+    :raises OSError: a file cannot be read.
+    :raises ValueError: a rule has been damaged.
+    """
+    rules = _text(root / POLKIT_RULE) + _text(root / UDEV_RULE)
+    named = re.search(r'(?:var user = |OWNER=)(".*")', rules)
+    return str(json.loads(named[1])) if named else None
+
+
 def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dict[Path, str]:
     """Return the text of each file that grants the permissions.
 

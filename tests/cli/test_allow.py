@@ -104,6 +104,17 @@ class AllowTests(UnitsCase):
         assert_that(self.err.getvalue(), contains_string("systemctl restart flip"))
         assert_that(self.files(), equal_to(before))
 
+    def test_change_of_the_user_alone_is_reported(self):
+        for permission, old, new in (
+            ("--watchdog", "flip", "nobody"),
+            ("a.service", "nobody", "flip"),
+        ):
+            self.allow(permission)
+            self.systemd.install("flip.service", User=new)
+            expected = f"The permissions pass from the user {old} to {new}."
+            assert_that(self.allow(permission), equal_to([expected]))
+            assert_that(self.allow(permission), equal_to(["No permission changes."]))
+
     def test_node_that_still_runs_as_root_needs_no_permissions(self):
         self.run_service_as(user_id=0)
         self.systemd.install("flip.service", User="nobody", MainPID=7)

@@ -197,6 +197,7 @@ def allow(
     user = systemd.user or ACCOUNT
     try:
         before = permissions.read(ROOT)
+        former_user = permissions.installed_user(ROOT)
     except (OSError, ValueError) as error:
         raise NotAllowed(f"{ROOT / permissions.POLKIT_RULE}: {error}. Delete it.") from error
     # `verbs` has the permitted systemd actions, such as "start", by unit.
@@ -212,7 +213,10 @@ def allow(
         device=device or (before.device if keep else None),
         script_users=before.script_users if script_users is None else script_users,
     )
-    for line in [*_changes(before, after)] or ["No permission changes."]:
+    changes = [*_changes(before, after)]
+    if former_user not in (None, user) and (after.units or after.device):
+        changes.append(f"The permissions pass from the user {former_user} to {user}.")
+    for line in changes or ["No permission changes."]:
         say(line)
     unordered = resolution.after_flip(systemd, verbs)
     for name in sorted(unordered):
