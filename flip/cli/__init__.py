@@ -86,6 +86,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(end="", flush=True)  # unlike sys.stdout.flush(), works if sys.stdout is None
     except KeyboardInterrupt:
         return INTERRUPTED
+    except MemoryError:
+        print("flip: out of memory; is the input the right file?", file=sys.stderr)
+        return FAILED
     except BrokenPipeError:  # the reader closed the pipe
         _drop_output()
         return CLOSED
@@ -103,10 +106,14 @@ def _drop_output() -> None:
 
 def _run(argv: Sequence[str] | None) -> int:
     words = sys.argv[1:] if argv is None else argv
+    if words and words[0] == "help":
+        words = [*words[1:], "--help"]
     command = words[0] if words and words[0] in COMMANDS else None
     parser = command_line(command)
     args = argparse.Namespace(command=None)  # made here, so that it exists if parsing fails
     try:
+        if command is None and (mistake := _command_mistake(words)):
+            parser.error(mistake)
         parser.parse_args(words, args)
         if args.run is None:
             parser.print_help()
@@ -124,6 +131,28 @@ def _run(argv: Sequence[str] | None) -> int:
         print(escape_text(f"flip {args.command}: {explained(error)}"), file=sys.stderr)
         return FAILED
     return code
+
+
+def _command_mistake(words: Sequence[str]) -> str | None:
+    """Return what is wrong with a command line that does not begin with a command, if anything."""
+    from flip.config.locations import closest
+
+    if not words or words[0] == "--":
+        return None
+    first = words[0]
+    advice = "'flip --help' lists the commands"
+    if first in ("start", "stop"):
+        return f"unknown command {first!r}; use 'systemctl {first} flip'. {advice}"
+    if not first.startswith("-"):
+        similar = closest(first, COMMANDS)
+        guess = f"did you mean {similar!r}? " if similar else ""
+        return f"unknown command {first!r}; {guess}{advice}"
+    # argparse also accepts abbreviations of flip's own options.
+    options = [word for word in words if word.strip("-")]
+    if any(own.startswith(option) for own in ("-h", "--help", "--version") for option in options):
+        return None
+    command = next((word for word in words if word in COMMANDS), "COMMAND")
+    return f"options follow the command: flip {command} {first} ...; {advice}"
 
 
 class _Parser(argparse.ArgumentParser):

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
+STANDARD_INPUT = 0  # the descriptor
 UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}  # in seconds
 
 
@@ -205,12 +206,26 @@ def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedC
 def load_json(path: str) -> Mapping[str, Any]:
     """Return a file's settings, validated for the cluster and for the revision size limit.
 
+    :param path: "-" stands for standard input.
     :raises SystemExit: the file is invalid. The errors have been printed.
     """
     from flip.consensus.revision import LARGEST
 
-    _, settings = or_exit(lambda: config.load_cluster(path, most=LARGEST))
+    descriptor = STANDARD_INPUT if path == "-" else None
+    name = "standard input" if path == "-" else path
+    _, settings = or_exit(lambda: config.load_cluster(name, most=LARGEST, descriptor=descriptor))
     return settings
+
+
+def socket_in_settings(path: str, settings: Mapping[str, Any], id: str | None) -> Path:
+    """Return the control socket of the node that the settings from a pipe select.
+
+    :raises SystemExit: they select no node. The error has been printed.
+    """
+    from flip.config.loading import assemble
+
+    loaded = or_exit(lambda: assemble(path, settings, id=id))
+    return socket_of(loaded.id, path, loaded.control) or loaded.control
 
 
 def or_exit(load: Callable[[], T]) -> T:

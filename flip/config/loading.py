@@ -69,17 +69,19 @@ def load_cluster(
     environ: Mapping[str, str] = os.environ,
     most: int | None = None,
     allow_join_file: bool = False,
+    descriptor: int | None = None,
 ) -> tuple[Config, Mapping[str, Any]]:
     """Load a configuration file for a caller that needs only the cluster-wide settings.
 
     :param id: the server ID to load the file as; defaults to the first server.
     :param most: the size limit in bytes, measured as compact JSON.
     :param allow_join_file: accept a file without a `cluster` section.
+    :param descriptor: see `read_document`.
     :returns: the configuration and its JSON value, because `path` may be a pipe that can be read
         only once.
     :raises ConfigError: as with `load`, or if the file has no `cluster` section.
     """
-    document = read_document(path)
+    document = read_document(path, descriptor)
     if most is not None:
         _check_size(path, document.value, most)
     first = next(iter(servers_of(document.value)), None)
@@ -113,7 +115,7 @@ def assemble(
     path: Path | str,
     value: Mapping[str, Any],
     *,
-    id: str,
+    id: str | None,
     environ: Mapping[str, str] = os.environ,
     needs_socket: bool = True,
 ) -> Config:
@@ -126,15 +128,16 @@ def assemble(
     return from_document(path, document, id, environ, needs_socket=needs_socket)
 
 
-def read_document(path: Path | str) -> Document:
+def read_document(path: Path | str, descriptor: int | None = None) -> Document:
     """Read a configuration file and its key file, without validating the settings.
 
     The default `port` is made explicit, so that it is part of any revision made from the file.
 
+    :param descriptor: an open file to read instead, as if it were at `path`.
     :raises ConfigError: the file cannot be read, or is not a JSON object.
     """
     try:
-        document = read(os.fspath(path))
+        document = read(os.fspath(path) if descriptor is None else descriptor)
         if not isinstance(document.value, dict):
             description = shown(document.value)
             # do not quote it: it contains the key

@@ -2,8 +2,16 @@
 
 from __future__ import annotations
 
+import json
+import os
+from pathlib import Path
+from unittest.mock import patch
+
 from hamcrest import assert_that, contains_string, equal_to
 
+from flip.cli import arguments
+from flip.config.parsing import document
+from flip.control import client
 from tests.cli.case import CommandCase
 
 
@@ -15,3 +23,26 @@ class SizeTests(CommandCase):
         assert_that(self.flip("apply", self.write()), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("16.0 MiB"))
         assert_that(self.err.getvalue().count("no such setting"), equal_to(0))
+
+    def test_file_that_does_not_fit_into_memory_is_invalid(self) -> None:
+        with patch.object(document, "parse", side_effect=MemoryError):
+            assert_that(self.flip("apply", self.write()), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("available memory"))
+
+
+class PipeTests(CommandCase):
+    """A file that can be read only once."""
+
+    def test_piped_file_is_sent_to_the_node_that_it_names(self) -> None:
+        file = self.description | {"id": "flip1", "control": "/nowhere/{id}"}
+        answer = {"outcome": "in force", "changes": [], "moves": []}
+        for line in ("diff -", "apply - --yes", "diff -c -", "diff /dev/fd/{}"):
+            reader, writer = os.pipe()
+            self.addCleanup(os.close, reader)
+            with open(writer, "w") as pipe:
+                json.dump(file, pipe)
+            self.patch(arguments, "STANDARD_INPUT", reader)
+            with patch.object(client, "request", return_value=answer) as request:
+                assert_that(self.flip(*line.format(reader).split()), equal_to(0))
+            assert_that(request.call_args.args, equal_to((Path("/nowhere/flip1"), "apply")))
+            assert_that(request.call_args.kwargs["file"], equal_to(file))

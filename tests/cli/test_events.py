@@ -73,6 +73,15 @@ class EventsTests(CommandCase):
         assert_that(self.printed("ip"), equal_to(["moved", "ip: 10.0.0.10 was not here"]))
         assert_that(self.printed("web1"), equal_to(["moved", "quorum reached, web1 is down"]))
 
+    def test_name_without_events_gets_a_note_also_when_following(self) -> None:
+        self.journal.note_event("taken", "moved", MOVED)
+        self.printed("web1")
+        assert_that(self.err.getvalue(), equal_to(""))
+        self.printed("wbe1")
+        self.happens = ["wbe1 joined"]
+        assert_that(self.printed("wbe1", "--follow", code=130), equal_to(["wbe1 joined"]))
+        assert_that(self.err.getvalue().count('Did you mean "web1"?'), equal_to(2))
+
     def test_json_prints_one_object_per_event(self) -> None:
         self.journal.note_event("taken", "moved", MOVED)
         self.flip("events", "--socket", "s", "--json")

@@ -232,3 +232,13 @@ class InviteTests(CommandCase):
         assert_that(self.invite("flip1"), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("copy that file"))
         assert_that(self.out.getvalue(), empty())
+
+
+class EndlessInputTests(CommandCase):
+    def test_only_the_start_of_the_input_is_read(self) -> None:
+        self.patch(invitation, "MOST_INPUT", 100)
+        for byte in (b"\0", b"\n"):
+            stream = io.BytesIO(byte * 1000)
+            self.patch(sys, "stdin", io.TextIOWrapper(stream))
+            assert_that(self.flip("join", "-c", self.mktemp()), equal_to(2))
+            assert_that(stream.tell(), equal_to(100))

@@ -41,9 +41,22 @@ class HelpTests(CommandCase):
             assert_that(self.flip(command, "--help"), equal_to(0))
             assert_that(self.out.getvalue(), contains_string(f"usage: flip {command}"))
 
-    def test_unknown_command_exits_2_and_lists_the_commands(self) -> None:
-        assert_that(self.flip("stauts"), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("'status'"))
+    def test_mistaken_command_line_exits_2_with_a_hint(self) -> None:
+        for line, hint in (
+            ("stauts", "did you mean 'status'?"),
+            ("help drian", "did you mean 'drain'?"),
+            ("xyz", "'xyz'; 'flip --help' lists"),
+            ("stop", "systemctl stop flip"),
+            ("-c FILE status", "flip status -c ..."),
+            ("--json", "flip COMMAND --json"),
+        ):
+            assert_that(self.flip(*line.split()), equal_to(2))
+            assert_that(self.err.getvalue(), contains_string(hint))
+
+    def test_help_is_also_a_word(self) -> None:
+        for words in ((), ("status",), ("server", "add")):
+            assert_that(self.flip("help", *words), equal_to(0))
+            assert_that(self.out.getvalue(), contains_string(" ".join(("usage: flip", *words))))
 
 
 class FailureTests(CommandCase):
@@ -55,6 +68,10 @@ class FailureTests(CommandCase):
 
         self.patch(keygen, "run", run)
         return self.flip("keygen")
+
+    def test_lack_of_memory_is_reported(self) -> None:
+        assert_that(self.fail_with(MemoryError()), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("out of memory"))
 
     def test_flip_error_is_printed_as_one_line(self) -> None:
         assert_that(self.fail_with(HookFailed("(exit status 1)")), equal_to(1))

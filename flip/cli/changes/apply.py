@@ -20,10 +20,11 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import sys
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket, invalid, load_json
+from flip.cli.arguments import add_node, control_socket, invalid, load_json, socket_in_settings
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.cli.page import when
@@ -123,7 +124,10 @@ def _add_config(subparsers: Any) -> None:
 
 def _add_file(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "file", metavar="FILE", nargs="?", help="new configuration (default: the file of -c)"
+        "file",
+        metavar="FILE",
+        nargs="?",
+        help="new configuration, or - for standard input (default: the file of -c)",
     )
 
 
@@ -135,8 +139,11 @@ def run(args: argparse.Namespace) -> int:
         return invalid(args.command, f"specify a configuration file: {example}")
     # Loading has put the key into "key", so the path of its file is not sent.
     file = {name: value for name, value in load_json(path).items() if name != "key_file"}
-    if args.config is None and args.socket is None and ("id" in file or "control" in file):
+    if args.config is None and ("id" in file or "control" in file):
         args.config = path  # the file identifies the node to contact
+    is_consumed = path == "-" or not os.path.isfile(path)  # a pipe can be read only once
+    if args.socket is None and args.config == path and is_consumed:
+        args.socket = socket_in_settings(path, file, args.id)
     return propose(args, file)
 
 

@@ -18,6 +18,7 @@ from typing import Any
 from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, when
+from flip.config.locations import closest, shown
 from flip.control import client
 from flip.errors import ControlUnavailable
 
@@ -59,7 +60,10 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     page = Page()
     concerns = _concerning(args.what)
-    for events in _read(control_socket(args), args.since, follow=args.follow):
+    pages = _read(control_socket(args), args.since, follow=args.follow)
+    if args.what is not None:
+        pages = _noting_no_match(pages, args.what)
+    for events in pages:
         for event in filter(concerns, events):
             if args.json:
                 print(json.dumps(event))
@@ -70,13 +74,42 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
+def _noting_no_match(pages: Iterator[list[Event]], name: str) -> Iterator[list[Event]]:
+    """Yield the pages, and print a note if none of the past events concerns `name`."""
+    concerns = _concerning(name)
+    searched = 0
+    names: set[str] = set()
+    for events in pages:
+        yield events
+        if any(map(concerns, events)):
+            break
+        if not events:
+            similar = closest(name, sorted(names))
+            guess = f" Did you mean {shown(similar)}?" if similar else ""
+            print(
+                f"flip events: no event mentions {shown(name)} ({searched} searched).{guess}"
+                " 'flip status' shows the names, and --since selects older events.",
+                file=sys.stderr,
+            )
+            break
+        searched += len(events)
+        names.update(*map(_involved, events))
+    yield from pages
+
+
+def _involved(event: Event) -> list[str]:
+    """Return the data points, the system and the nodes that an event's fields name."""
+    named = (event.get(field) for field in ("system", "from", "to"))
+    return [*event.get("data", ()), *filter(None, named)]
+
+
 def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Event]]:
-    """Yield events from the node, one page at a time."""
+    """Yield events from the node, one page at a time; an empty page follows the past ones."""
     selection = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
     answer = client.request(socket, "events", **selection)
     yield answer["events"]
     while follow or answer["events"]:  # without --follow, an empty page is the end
-        wait = WAIT if follow else 0.0
+        wait = 0.0 if answer["events"] else WAIT
         try:
             answer = client.request(
                 socket, "events", timeout=wait + TIMEOUT_MARGIN, after=answer["after"], wait=wait
@@ -108,10 +141,8 @@ def _concerning(name: str | None) -> Callable[[Event], bool]:
     # Match whole names only: 10.0.0.1 must not match 10.0.0.10.
     # A "." or ":" may follow only as punctuation, that is, not before a letter or digit.
     pattern = re.compile(rf"(?<![\w.:/-]){re.escape(name)}(?![\w/-]|[.:]\w)")
-    fields = ("system", "from", "to")
 
     def concerns(event: Event) -> bool:
-        involves = name in event.get("data", ()) or name in map(event.get, fields)
-        return involves or pattern.search(event["text"]) is not None
+        return name in _involved(event) or pattern.search(event["text"]) is not None
 
     return concerns

@@ -12,13 +12,14 @@ import base64
 import json
 import sys
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from typing import Any
+from typing import Any, BinaryIO
 
 MARK = b"flipjoin"  # prefix of every invitation
 HEAD = 8  # header bytes (13 characters): payload length and checksum
 LONGEST = 100_000  # characters of input searched for an invitation
+MOST_INPUT = 4 * 1024 * 1024  # bytes read from a pipe or file, including those that are ignored
 LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # the base32 alphabet
 
 _IGNORED_BYTES = bytes(set(range(256)) - {*LETTERS})
@@ -40,7 +41,10 @@ def read(lines: Iterable[bytes]) -> Any:
     text = b""
     problem = ValueError("the input contains no invitation")
     for line in lines:
-        text += line.lower().translate(None, _IGNORED_BYTES)
+        letters = line.lower().translate(None, _IGNORED_BYTES)
+        if not letters:
+            continue
+        text += letters
         for start in _starts(text):
             try:
                 return _decode_invitation(text[start:])
@@ -56,9 +60,17 @@ def from_stdin() -> Iterable[bytes]:
     if sys.stdin is None:
         return ()
     if not sys.stdin.isatty():
-        return sys.stdin.buffer
+        return _first_lines(sys.stdin.buffer)
     print("Paste the invitation, then press Enter:", file=sys.stderr)
     return takewhile(bytes.strip, sys.stdin.buffer)  # a blank line strips to a false value
+
+
+def _first_lines(stream: BinaryIO) -> Iterator[bytes]:
+    """Yield the lines in the first `MOST_INPUT` bytes of a stream, which may be endless."""
+    left = MOST_INPUT
+    while line := stream.readline(left):
+        left -= len(line)
+        yield line
 
 
 def _starts(text: bytes) -> Iterable[int]:

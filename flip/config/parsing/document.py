@@ -8,6 +8,7 @@ import math
 import os
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from flip.config.locations import JsonPath, ValidationIssue, is_text, place
@@ -42,13 +43,13 @@ class Document(NamedTuple):
     mode: int
 
 
-def read(path: str) -> Document:
-    """Read and parse a configuration file.
+def read(path: str | int) -> Document:
+    """Read and parse a configuration file, given by its path or an open descriptor.
 
     :raises UnparsableDocument: the file cannot be read, or is not JSON.
     """
     try:
-        with open(path, "rb") as file:
+        with open(path, "rb", closefd=not isinstance(path, int)) as file:
             mode = os.fstat(file.fileno()).st_mode
             content = file.read(MAX_SIZE + 1)
     except FileNotFoundError:
@@ -61,7 +62,12 @@ def read(path: str) -> Document:
         _fail(f"cannot be read: {_reason(error)}")
     if len(content) > MAX_SIZE:
         _fail(f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?")
-    value, faults = parse(content)
+    parsed = None
+    with suppress(MemoryError):  # leaving the block frees the partial result
+        parsed = parse(content)
+    if parsed is None:
+        _fail("has too many values for the available memory; is this the right file?")
+    value, faults = parsed
     return Document(value, faults, mode)
 
 
