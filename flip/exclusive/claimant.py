@@ -121,6 +121,7 @@ class Claimant:
         self._requests: dict[int, _Request] = {}  # by nonce, oldest first
         self._fresh: dict[str, None] = {}  # ordered set of claims not yet sent to any voter
         self._unanswered_since: dict[str, float] = {}  # per voter, its first unanswered request
+        self._last_asked: dict[str, float] = {}  # per voter
 
     def switch(self, terms: LeaseTerms, data: Iterable[str], timeout: float) -> None:
         """Apply a new configuration.
@@ -327,9 +328,19 @@ class Claimant:
     def asked(self, nonce: int, voter: str, claims: Claims, now: float) -> None:
         """Record that a request is being sent, with a unique nonce (E2); schedule its retry."""
         self._requests[nonce] = _Request(voter, now, claims)
+        if not self._is_asking(voter, now):
+            self._unanswered_since.pop(voter, None)
         self._unanswered_since.setdefault(voter, now)
+        self._last_asked[voter] = now
         for batch in self._isolate(claims):
             batch.due[voter] = now + self._timeout / FEWEST_TRIES
+
+    def _is_asking(self, voter: str, now: float) -> bool:
+        """Return whether a voter was asked within the last lease.
+
+        Its silence means nothing while this node has no claims, or is stalled.
+        """
+        return now - self._last_asked.get(voter, NEVER) <= self.terms.lease
 
     def _find_request(self, voter: str, nonce: int) -> _Request | None:
         request = self._requests.get(nonce)
@@ -349,7 +360,7 @@ class Claimant:
         return {
             voter: now - since
             for voter, since in sorted(self._unanswered_since.items())
-            if self._batches and now - since > self.terms.lease
+            if self._batches and self._is_asking(voter, now) and now - since > self.terms.lease
         }
 
     def answered(

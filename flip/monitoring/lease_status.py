@@ -108,7 +108,7 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
             remaining = len(terms.voters) - len(silent)
             message = (
                 f"{name}: no lease grants from {_describe(silent)};"
-                f" {portion(remaining, len(terms.voters), 'voter')} remaining,"
+                f" at most {portion(remaining, len(terms.voters), 'voter')} remaining,"
                 f" {terms.quorum} required"
             )
             yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name, _remedy(node, silent))

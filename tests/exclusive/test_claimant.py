@@ -256,13 +256,24 @@ class SilentVoterTests(ClaimantTestCase):
 
     def test_any_reply_to_its_own_request_ends_a_voters_silence(self) -> None:
         nonces = self.ask_all()
-        self.now += TERMS.lease + 1
+        self.now += TERMS.lease
+        self.ask_all()
+        self.now += 1
         self.claimant.heard("v2", nonces["v3"])
         self.claimant.heard("v2", 999)
         assert_that(list(self.claimant.unreachable(self.now)), equal_to([*VOTERS]))
         late = self.ask("v2")
         self.claimant.heard("v2", late)
         assert_that(list(self.claimant.unreachable(self.now)), equal_to(["v1", "v3"]))
+
+    def test_time_without_requests_does_not_count_as_silence(self) -> None:
+        self.ask_all()
+        self.now += 100
+        assert_that(self.claimant.unreachable(self.now), equal_to({}))
+        for _ in range(2):
+            self.ask("v2")
+            self.now += TERMS.lease
+        assert_that(self.claimant.unreachable(self.now), equal_to({"v2": 2 * TERMS.lease}))
 
     def test_no_voter_is_silent_without_claims(self) -> None:
         self.ask_all()
