@@ -4,8 +4,9 @@ Each program runs at most once at a time. A slow or failing program delays only 
 unless `MOST_RUNNING` programs are already running, or a resource has moved from its system to that
 of a different program.
 
-`ProgramQueue` runs the calls. It orders the jobs of one *lane*, and keeps a failure per *topic*;
-here both are the program's command. A *member* is a resource that a data point names.
+`ProgramQueue` runs the calls. It orders the jobs of one *lane*, and keeps a backlog per *topic*;
+here both are the program's command. Failures are kept per kind of event, because most programs
+ignore most kinds, and succeed for those. A *member* is a resource that a data point names.
 """
 
 from __future__ import annotations
@@ -142,7 +143,7 @@ class Notifier(Service):
         for job in self._queue.running + self._queue.waiting:
             if job.topic not in used:
                 job.silent = True  # nothing would end its alarm
-        self._queue.clear(topic for topic in self._queue.failed if topic not in used)
+        self._queue.clear(key for key, job in self._queue.failed.items() if job.topic not in used)
         if used and self._subscriber is None:
             self._subscriber = self._events().follow(self._enqueue)
         elif not used and self._subscriber is not None:
@@ -154,11 +155,11 @@ class Notifier(Service):
         program = {**self._former, **self._programs}.get(system or _NODE_WIDE)
         command = None if program is None else _command(program)
         failed = []
-        for topic, job in self._queue.failed.items():
+        for key, job in self._queue.failed.items():
             is_about_system = job.item.event.about.system == system
-            is_its_program = topic == command
+            is_its_program = job.topic == command
             if system is None or is_about_system or is_its_program:
-                failed.append(topic)
+                failed.append(key)
         self._queue.clear(failed)
         return bool(failed)
 
@@ -237,7 +238,10 @@ class Notifier(Service):
     def explain(self, failed: Sequence[_Job]) -> str:
         """Return the alarm message for one program."""
         job = failed[0]
-        return f"the notify program {job.subject} failed, so it has missed events ({job.error})"
+        return (
+            f"the notify program {job.subject} failed for the event '{job.variant}', and may have"
+            f" missed others ({job.error})"
+        )
 
     def _own_members(self, event: Event) -> tuple[str, ...]:
         """Return the members that this node acquired or released, according to an event."""
@@ -267,6 +271,7 @@ class Notifier(Service):
                 state=None,
                 item=delivery,
                 silent=about_failure,
+                variant=event.kind,
             )
             for command, delivery in deliveries.items()
             if not (about_failure and event.about.subject == delivery.program.name)
@@ -309,6 +314,7 @@ def _failed_job(failure: ProgramFailure) -> _Job:
         state=None,
         item=delivery,
         error=failure.error,
+        variant=event.kind,
     )
 
 

@@ -12,8 +12,8 @@ All queues follow the same rules:
 
 - Jobs that share a lane run one at a time, in the order in which they were added. A job may occupy
   further lanes besides its own.
-- A failed job is an alarm, until a job on its topic succeeds or reports a different state. A
-  restart does not end it.
+- A failed job is an alarm, until a job of the same topic and variant succeeds, or one reports a
+  different state. A restart does not end it.
 """
 
 from __future__ import annotations
@@ -56,6 +56,7 @@ class Job(Generic[T]):
     :ivar silent: whether its result neither raises nor clears an alarm.
     :ivar succeeded: the calls that have succeeded.
     :ivar error: why it failed.
+    :ivar variant: tells apart the events of a topic, which a program may handle differently.
     """
 
     lane: Hashable
@@ -69,6 +70,12 @@ class Job(Generic[T]):
     silent: bool = False
     succeeded: tuple[EventCall, ...] = ()
     error: str | None = None
+    variant: str | None = None
+
+    @property
+    def failure_key(self) -> Hashable:
+        """What a job must share with this one for its success to end this one's alarm."""
+        return self.topic if self.variant is None else (self.topic, self.variant)
 
 
 class ProgramKind(Protocol[T]):
@@ -183,7 +190,7 @@ class ProgramQueue(Generic[T]):
         self._topics: dict[Hashable, list[Job[T]]] = {}  # the waiting jobs, by topic
         self._runs: dict[Hashable, _Run[T]] = {}  # by lane
         self._running: dict[Hashable, Job[T]] = {}  # the jobs of those runs, by topic
-        self._failed: dict[Hashable, Job[T]] = {}  # by topic
+        self._failed: dict[Hashable, Job[T]] = {}  # by `Job.failure_key`
         self._unreported: dict[str, None] = {}  # the subjects whose failures have changed
         self._dropped: dict[Hashable, int] = {}  # how many jobs were dropped, by topic
         self._started: dict[Hashable, float] = {}  # when each lane last started a run
@@ -209,7 +216,7 @@ class ProgramQueue(Generic[T]):
 
     @property
     def failed(self) -> Mapping[Hashable, Job[T]]:
-        """The jobs that have an alarm, by topic."""
+        """The jobs that have an alarm, by `Job.failure_key`."""
         return self._failed
 
     @property
@@ -246,7 +253,7 @@ class ProgramQueue(Generic[T]):
 
         :param save: stores the failed jobs for the next run; called now and whenever they change.
         """
-        self._failed |= {job.topic: job for job in failed}
+        self._failed |= {job.failure_key: job for job in failed}
         self._report(failed)
         self._save = save
         save(self._failed.values())
@@ -266,7 +273,7 @@ class ProgramQueue(Generic[T]):
             self._wake(self._rules.delay)
 
     def clear(self, topics: Iterable[Hashable]) -> None:
-        """End the alarm about these topics."""
+        """End the alarm about these keys of `failed`."""
         cleared = []
         for topic in list(topics):  # a copy, because it may be a view of `failed`
             if topic in self._failed:
@@ -440,7 +447,7 @@ class ProgramQueue(Generic[T]):
             if error is not None:
                 self._fail(run.jobs, error)
             elif not run.killed:
-                self.clear(job.topic for job in run.jobs if not job.silent)
+                self.clear(job.failure_key for job in run.jobs if not job.silent)
             self._kind.ended(run.jobs)
         finally:
             self._wake_or_close(delay=None if run.calls else 0.0)  # no pause after an empty run
@@ -449,10 +456,11 @@ class ProgramQueue(Generic[T]):
         """Raise the alarm for failed jobs, or else log them, and queue their retries."""
         current = [job for job in jobs if not job.silent and not self._is_superseded(job)]
         logged_by_alarm = bool(current) and self._alarm is not None
-        is_new_failure = any(job.topic not in self._failed for job in jobs)
+        failed_topics = {job.topic for job in self._failed.values()}
+        is_new_failure = any(job.topic not in failed_topics for job in jobs)
         if is_new_failure and not logged_by_alarm:
             _log.warn("{call} failed: {reason}", call=self._kind.describe(jobs), reason=error)
-        self._failed |= {job.topic: job for job in current}
+        self._failed |= {job.failure_key: job for job in current}
         self._report(current)
         if self._retries:
             now = self._clock.seconds()

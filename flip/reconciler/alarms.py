@@ -118,8 +118,8 @@ class ConfigMismatchAlarm:
         if alarm:
             _log.info("{alarm}", alarm=alarm)
             self._journal.note_event("configuration", alarm)
-        else:
-            _log.info("all nodes run the same configuration again")
+        elif not ranks.differing():
+            _log.info("all reachable nodes run the same configuration again")
 
     @property
     def remedy(self) -> str | None:
@@ -198,7 +198,10 @@ class NoHealthyNodeAlarm:
         if self._resumed:
             return
         for name, system in self._systems.items():
-            alarm = self._describe(name, system.placement.candidates)
+            candidates = system.placement.candidates
+            if not candidates.servers and not candidates.nobody_fit:
+                continue  # a node whose health is still unknown is no sign of recovery
+            alarm = self._describe(name, candidates)
             if alarm == self.alarms.get(name, ""):
                 continue
             if alarm and self._cluster_view.awaits_restart(name):

@@ -450,7 +450,7 @@ class Quarantine:
         outlook = f"this node retries once after {self._system.retry_after:g} s"
         if self.indefinite:
             outlook = "this node is quarantined until there is evidence of recovery"
-        return f"{self._name}: {description}, so other nodes take over; {outlook}"
+        return f"{self._name}: {description}, so other nodes take over if they can; {outlook}"
 
     def _dry_run(self) -> None:
         """Start a dry run for one failed data point, and feed its result to the state machine."""

@@ -173,6 +173,21 @@ class NotifierTests(SynchronousTestCase):
             assert_that([alarm.code for alarm in self.alarms.active()], equal_to(alarms))
             assert_that(self.delivered(), empty())
 
+    def test_alarm_lasts_until_each_failed_kind_of_event_has_succeeded(self) -> None:
+        self.start(all=MAIL)
+        calls = (
+            ("taken", "no host", 1),
+            ("up", None, 1),
+            ("down", "no host", 1),
+            ("down", None, 1),
+            ("taken", None, 0),
+        )
+        for kind, error, alarms in calls:
+            self.journal.note_event(kind, "text")
+            self.delivered()
+            self.programs.end(error)
+            assert_that(self.alarms.active(), has_length(alarms), kind)
+
     def test_failure_to_deliver_another_programs_alarm_raises_no_alarm(self) -> None:
         self.start(all=MAIL, ip=ROUTE)
         self.note("a", about=EventDetails("ip"))

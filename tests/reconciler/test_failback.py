@@ -448,6 +448,12 @@ class AllUnhealthyTests(FailbackCase):
         assert_that(self.events()[-1], equal_to("fit"))
         assert_that(self.wait(0.1), equal_to(["down a"]))
 
+    def test_node_that_awaits_its_first_check_does_not_end_the_alarm(self) -> None:
+        self.fail_all_checks()
+        self.peers.publish("flip2", ineligible=("ip",), state=EligibilityState.UNKNOWN)
+        self.clock.advance(0)
+        assert_that(self.reconciler.no_healthy_node.alarms, has_key("ip"))
+
     def test_resource_stays_with_its_current_not_its_default_owner(self) -> None:
         self.peers.publish(
             "flip1", {"ip": {"a": Phase.HELD}}, ineligible=("ip",), state=EligibilityState.UNFIT
