@@ -404,6 +404,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if point.members != (point.id,)
         },
         "units": list(reconciler.system.units),
+        "stopped_units": [] if node.units is None else node.units.stopped(name),
         "wanted": [datum for datum in points if datum in reconciler.wanted],
         "held": [datum for datum in points if datum in held],
         "failed": _relapses(reconciler) | reconciler.failures(),

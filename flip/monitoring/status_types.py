@@ -124,6 +124,7 @@ class SystemStatus(TypedDict):
     type: str
     groups: NotRequired[dict[str, list[str]]]  # members by data point, unless equal to its ID
     units: NotRequired[list[str]]  # the systemd units of each data point, in start order
+    stopped_units: NotRequired[list[str]]  # under a pause: held units that were last seen stopped
     wanted: list[str]  # data points that the placement assigns to this node
     held: list[str]
     failed: dict[str, str]  # by data point: why its last hook failed

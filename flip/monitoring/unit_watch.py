@@ -93,6 +93,7 @@ class UnitWatch:
         self._excluded: frozenset[str] = frozenset()  # the systems that faults keep it out of
         self._suspects: set[str] = set()  # the strays of the last survey, before confirmation
         self._strays: dict[str, list[str]] = {}  # by system
+        self._stopped: dict[str, list[str]] = {}  # by system: units of held data points
         self._permissions_due = 0.0  # when to check them again; 0.0 means in the next survey
         self._unanswered = 0  # consecutive surveys that systemd has not answered
         self._busy = False  # a survey is in progress
@@ -165,6 +166,10 @@ class UnitWatch:
                 if any(instance(unit, datum) in strays for unit in system.units):
                     yield system.name, datum
 
+    def stopped(self, system: str) -> list[str]:
+        """Return the units that the last survey found stopped, although held under a pause."""
+        return self._stopped.get(system, []) if system in self._reconciler.pauses else []
+
     def _configured(self) -> list[System]:
         config = self._config.current
         systems = (config.systems[name] for name in config.me.systems)
@@ -227,7 +232,18 @@ class UnitWatch:
                 system.name for system in systems if excludes(survey, system, self._reconciler)
             )
         )
-        self._find_strays(survey)
+        if survey.running is not None:  # silence shows no change of any unit
+            self._find_strays(survey)
+            self._find_stopped(survey.running)
+
+    def _find_stopped(self, running: frozenset[str]) -> None:
+        self._stopped = {}
+        for system in self._systems:
+            reconciler = self._reconciler.systems.get(system.name)
+            claims = {} if reconciler is None else reconciler.claims()
+            held = (datum for datum in system.data if claims.get(datum) is Phase.HELD)
+            units = (instance(unit, datum) for datum in held for unit in system.units)
+            self._stopped[system.name] = [unit for unit in units if unit not in running]
 
     def _exclude(self, names: frozenset[str]) -> None:
         eligibility = self._reconciler.eligibility

@@ -3,6 +3,7 @@
 from io import StringIO
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_key, is_not
+from twisted.internet.defer import succeed
 
 from flip.cli.inspection.status import show_addresses
 from flip.cli.page import Page
@@ -15,6 +16,36 @@ from flip.simulation.services import UnitState
 from flip.units.findings import Survey, UnitFault
 from tests.cluster.unit_watch_case import UNIT, UnitWatchCase, description
 from tests.reconfiguration.case import with_system
+
+
+class StatusTests(UnitWatchCase):
+    def shown(self):
+        show_addresses(status(self.node().parts), Page(text := StringIO()))
+        return " ".join(text.getvalue().split())
+
+    def stopped(self, id="n0"):
+        return status(self.node(id).parts)["systems"]["ip"]["stopped_units"]
+
+    def test_unit_that_is_stopped_under_a_pause_is_not_said_to_run(self):
+        world = self.serving()
+        for id in ("n0", "n1"):
+            self.node(id).parts.reconciler.pauses.begin()
+        world.run(PERIOD)
+        assert_that(self.stopped(), empty())
+        world["n0"].services.crash([world["n0"].services[UNIT]])
+        assert_that(self.shown(), is_not(contains_string("runs")))
+        world.run(PERIOD)
+        assert_that(self.shown(), contains_string(f"stopped: {UNIT}"))
+        assert_that((self.stopped(), self.stopped("n1")), equal_to(([UNIT], [])))
+        self.node().parts.reconciler.pauses.end()
+        assert_that(self.stopped(), empty())
+
+    def test_unit_that_is_stopping_is_not_said_to_run(self):
+        world = self.serving()
+        world["n0"].services.slow["stop", UNIT] = 10
+        self.node().parts.reconciler.failback.drain(["ip"])
+        world.run(3)
+        assert_that(self.shown(), is_not(contains_string("runs")))
 
 
 class FaultTests(UnitWatchCase):
@@ -155,6 +186,14 @@ class StrayTests(UnitWatchCase):
             assert_that(self.problems("n0"), equal_to(["unit-stray"]))
             self.restart("n1")
             assert_that((unit.runs, self.alarms("n1")), equal_to((False, {})))
+
+    def test_stray_stays_an_alarm_while_systemd_does_not_answer(self):
+        world = self.serving()
+        self.stray("n1")
+        world.run(2 * PERIOD)
+        self.patch(self.node("n1").parts.units, "_surveyor", lambda *_: succeed(Survey({}, None)))
+        world.run(4 * PERIOD)
+        assert_that(self.alarms("n1"), has_key("unit-stray"))
 
     def test_slow_handover_raises_no_alarm(self):
         world = self.serving()

@@ -27,6 +27,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import flip
+from flip.abbreviation import few
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
@@ -402,9 +403,8 @@ def _roles(status: Status, system: str) -> str:
 def show_addresses(status: Mapping[str, Any], page: Page) -> None:
     """Print each system's units, addresses and address problems, and then the muted VIPs."""
     for name, system in status["systems"].items():
-        if units := system.get("units"):
-            where = "on this node" if system["held"] else "when it takes over"
-            page.paragraph(Cell(f"{name}:"), f"runs {', '.join(units)} {where}")
+        if system.get("units"):
+            page.paragraph(Cell(f"{name}:"), _describe_units(system))
         managed = system["addresses"]  # by data point; None unless flip itself sets the VIPs
         if not managed:
             continue
@@ -412,10 +412,22 @@ def show_addresses(status: Mapping[str, Any], page: Page) -> None:
         _show_verified(name, managed, page)
         _show_address_problems(name, managed, page)
     if muted := status.get("muted"):
-        from flip.abbreviation import few
-
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
         page.paragraph(Cell("muted:", "red"), text)
+
+
+def _describe_units(system: Mapping[str, Any]) -> str:
+    """Describe a system's units, and say that they run only if nothing casts doubt on that."""
+    units = ", ".join(system["units"])
+    if not system["held"]:
+        return f"runs {units} when it takes over"
+    if system.get("paused") is not None:
+        text = f"does not restart {units} during the pause"
+        stopped = system.get("stopped_units")
+        return f"{text}; last seen stopped: {few(stopped)}" if stopped else text
+    if system["failed"] or system["waiting"]:
+        return f"manages {units} on this node"
+    return f"runs {units} on this node"
 
 
 def _show_assigned(name: str, managed: Mapping[str, Any], page: Page) -> None:
