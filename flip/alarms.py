@@ -137,6 +137,7 @@ class AlarmCode(enum.StrEnum):
 
     # Exclusive systems
     LEASE_EXPIRED = "lease-expired", CRITICAL, "Stop the resource on this host immediately"
+    RELEASE_TOO_SLOW = "release-too-slow", WARNING, "Raise 'hook_timeout' and 'lease'"
     VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start the voters, or restore the network"
     VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait for the hold-down period to end"
     GUARD_UNAVAILABLE = "guard-unavailable", WARNING, "Check the memory and load of this host"

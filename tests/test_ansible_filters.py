@@ -61,6 +61,12 @@ class HealthTests(SynchronousTestCase):
         now["troubles"][0]["code"] = "unheard-of"
         assert_that(obstacles(now, DOWN), has_length(1))
 
+    def test_slow_release_stops_neither_the_play_nor_a_restart(self):
+        """The handover of an upgrade can itself raise the alarm."""
+        slow = status("release-too-slow")
+        assert_that(obstacles(slow, status(), "final"), empty())
+        assert_that(PLUGIN["restart_obstacles"](slow, True, ()), empty())
+
     def test_no_critical_alarm_is_tolerated(self):
         tolerated = PLUGIN["CIRCUMSTANCES"] | PLUGIN["REGRESSIONS"]
         assert_that({AlarmCode(code).severity for code in tolerated}, equal_to({Severity.WARNING}))

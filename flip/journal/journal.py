@@ -236,6 +236,18 @@ class Journal:
             self._contents.unleased = claims
             self._writer.write(partial(Store.remember_unleased, claims=claims))
 
+    @property
+    def slow_releases(self) -> Mapping[str, float]:
+        """By system, the seconds of the longest release that outlasted the margin of its lease."""
+        return self._contents.slow_releases
+
+    def remember_slow_releases(self, durations: Mapping[str, float]) -> None:
+        """Replace `slow_releases`."""
+        durations = dict(durations)
+        if durations != self._contents.slow_releases:
+            self._contents.slow_releases = durations
+            self._writer.write(partial(Store.remember_slow_releases, durations=durations))
+
     def inherit_fences(self, device: str | None, leases: Iterable[float]) -> None:
         """Record the watchdog device and leases with which this node ran before an upgrade.
 

@@ -170,6 +170,7 @@ class Contents:
     :ivar unleased: the last claims of failed peers that had no lease: ID, resource, system, datum.
     :ivar inherited_fences: each `watchdog_device` and lease with which an earlier version ran here;
         None until `Journal.inherit_fences` has been called.
+    :ivar slow_releases: by system, the seconds of the longest release that outlasted its margin.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -183,6 +184,7 @@ class Contents:
     failures: dict[str, tuple[ProgramFailure, ...]] = field(default_factory=dict)  # by alarm code
     unleased: tuple[tuple[str, ...], ...] = ()
     inherited_fences: tuple[tuple[str | None, float], ...] | None = None
+    slow_releases: dict[str, float] = field(default_factory=dict)
 
     def copy(self) -> Contents:
         """Return a snapshot that a different thread can read."""
@@ -268,6 +270,8 @@ class Store:
             for system, member, datum, program in json.loads(facts.get("release duties", "[]"))
         )
         contents.unleased = tuple(map(tuple, json.loads(facts.get("unleased", "[]"))))
+        slow_releases = json.loads(facts.get("slow releases", "[]"))
+        contents.slow_releases = {system: float(seconds) for system, seconds in slow_releases}
         if "inherited fences" in facts:
             fences = json.loads(facts["inherited fences"])
             contents.inherited_fences = tuple((device, float(lease)) for device, lease in fences)
@@ -301,6 +305,7 @@ class Store:
         self.remember_drains(contents.drained)
         self.remember_release_duties(contents.release_duties)
         self.remember_unleased(contents.unleased)
+        self.remember_slow_releases(contents.slow_releases)
         if contents.inherited_fences is not None:
             self.remember_inherited_fences(contents.inherited_fences)
         for code, failures in contents.failures.items():
@@ -343,6 +348,9 @@ class Store:
 
     def remember_inherited_fences(self, fences: Sequence[tuple[str | None, float]]) -> None:
         self.remember("inherited fences", json.dumps(fences))
+
+    def remember_slow_releases(self, durations: Mapping[str, float]) -> None:
+        self.remember("slow releases", json.dumps(list(durations.items())))
 
     def remember_failures(self, code: str, failures: Sequence[ProgramFailure]) -> None:
         self.remember(FAILED + code, json.dumps(failures))

@@ -10,10 +10,12 @@ from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
 from flip.monitoring import address_status, lease_status, service_alarms
 from flip.monitoring.parts import NodeParts
+from flip.reconciler import slow_releases
 from flip.reconciler.shutdown import RetryPolicy
 from flip.wire.claims import Phase
 
 RELEASE_FAILURES = 3  # consecutive failures of a `down` hook that raise an alarm
+STILL_ACTIVE = "it may still be active here"
 
 
 def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
@@ -23,6 +25,7 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     yield from _eligibility(node)
     yield from _membership(node)
     yield from _releases(node)
+    yield from slow_releases.alarms(node.journal, node.config)
     if node.units is not None:
         yield from node.units.alarms()
     yield from address_status.alarms(node)
@@ -96,18 +99,22 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.SHUTDOWN_UNCLEAN, message)
     for (name, datum), error in node.reconciler.orphaned.errors.items():
         cause = f"left over from an earlier configuration; {error}"
-        yield _release_failed(name, datum, cause, "it may still be active here")
+        yield _release_failed(name, datum, cause, STILL_ACTIVE)
     for name, reconciler in node.reconciler.systems.items():
         permit = node.lease_client.permits.get(name)  # None unless the system needs leases
-        threshold = RELEASE_FAILURES if permit is None else 1  # a lease leaves no time to retry
+        # A lease leaves no time to retry, so there the error is enough, also after `flip retry`.
+        threshold = RELEASE_FAILURES if permit is None else 0
+        # Peers wait only for a claim that they see, and never for a replica.
+        blocks_peers = reconciler.single_owner and node.membership.has_quorum
+        consequence = "no other node can acquire it" if blocks_peers else STILL_ACTIVE
         for datum, holding in reconciler.holdings.items():
-            if holding.failures < threshold:
+            if holding.error is None or holding.failures < threshold:
                 continue
             # With a `fence`, the watchdog device resets the host before a peer can serve.
             if permit is not None and permit.lapsed(datum) and reconciler.system.fence is None:
                 yield _lease_expired(name, datum, holding.error)
             elif holding.phase is Phase.RELEASING:
-                yield _release_failed(name, datum, holding.error, "no other node can acquire it")
+                yield _release_failed(name, datum, holding.error, consequence)
 
 
 def _release_failed(system: str, datum: str, error: str | None, consequence: str) -> Alarm:
@@ -119,8 +126,8 @@ def _release_failed(system: str, datum: str, error: str | None, consequence: str
 def _lease_expired(system: str, datum: str, error: str | None) -> Alarm:
     # Released clients recognize this alarm as critical by the words "may be served TWICE".
     message = (
-        f"{system}: {datum} may be served TWICE: its lease has expired, and its down hook has not"
-        f" succeeded on this node ({error})"
+        f"{system}: {datum} may be served TWICE: its lease was not renewed, and its down hook has"
+        f" not succeeded on this node ({error})"
     )
     action = f"{AlarmCode.LEASE_EXPIRED.remedy}, then run {_force(system, datum)}"
     return Alarm(AlarmCode.LEASE_EXPIRED, message, f"{system}/{datum}", system, action)

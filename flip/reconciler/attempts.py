@@ -30,6 +30,7 @@ from flip.reconciler.hook_queue import HookQueue
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.replacements import Replacements
 from flip.reconciler.resource_table import Holding, ResourceTable, ServiceRepair
+from flip.reconciler.slow_releases import note_release
 from flip.timers import Timers
 from flip.unit_names import RESTART
 from flip.wire.claims import Phase
@@ -456,6 +457,8 @@ class Attempts:
         holding.start_hook(call.event, began)
         if call.event == "down":
             ended = await release(self._runner, call, self._resource_table.replacements)
+            if isinstance(ended, HookResult):
+                self._time_release(holding, ended.duration)
         elif (needed := _needed(call, holding)) is None:
             ended = HookResult(duration=0.0)
         elif needed.hook.units:
@@ -464,6 +467,18 @@ class Attempts:
             ended = await attempt(self._runner, needed)
         seconds = self._clock.seconds() - began
         return self._note(call, holding, ended, seconds, self._hook_queue.outstanding)
+
+    def release_forced(self, holding: Holding) -> None:
+        """Record how long a release had lasted when an operator gave up on it."""
+        is_running = holding.running == "down"
+        self._time_release(holding, self._clock.seconds() - holding.began if is_running else 0.0)
+
+    def _time_release(self, holding: Holding, last_attempt: float) -> None:
+        """Record the length of a release that ends now, including its failed attempts."""
+        seconds = last_attempt
+        if holding.failures:
+            seconds = self._clock.seconds() - holding.failing_since
+        note_release(self._journal, self._resource_table.system, holding, seconds)
 
     async def _start_units(self, call: HookCall) -> HookResult | HookFailed:
         """Run an `alive` that waits for systemd, in such a way that `abandon` can end it.

@@ -29,6 +29,7 @@ from flip.membership.roster import Change
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
+from flip.reconciler import slow_releases
 from flip.reconciler.acquisitions import is_recreated
 from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
@@ -215,6 +216,7 @@ class Reconciler:
         configuration to `former_holders` and `replacements`. `switch` must be called next.
         """
         self.former_holders.switch(config)
+        slow_releases.follow_change(self._journal, self._config, config)
         self.replacements.switch(config.systems, hooks)
         quarantines = {name: system.quarantine for name, system in self.systems.items()}
         self._histories = inheritances(quarantines, config)  # before any system is removed
@@ -376,11 +378,12 @@ class Reconciler:
         self._reannouncer.repeat()
 
     def retry(self, system: str | None = None) -> None:
-        """Try failed hooks again now and declare this node eligible again."""
+        """Try failed hooks again now, declare this node eligible, and forget slow releases."""
         for name, reconciler in self.systems.items():
             if system in (None, name):
                 reconciler.retry()
         self.orphaned.retry()
+        slow_releases.forget(self._journal, system)
 
     def retry_if_here(self, system: str) -> None:
         """Retry a system's failed hooks, unless the system is not currently running here."""

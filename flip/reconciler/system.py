@@ -424,6 +424,7 @@ class SystemReconciler:
         """
         holding = self.holdings[datum]
         holding.stop_waiting()
+        self._attempts.release_forced(holding)
         if holding.running is None:
             self._drop(datum, holding)
             self.mark((datum,))

@@ -12,7 +12,8 @@ PEER_OFFLINE = {"node-down", "node-stopped"}
 NO_SPARE = {"no-standby", "quorum-at-risk", "voters-at-risk"}
 # Every alarm counts, including those of later versions, except for these.
 CIRCUMSTANCES = PEER_OFFLINE | NO_SPARE | {
-    "node-confirmed-down", "node-slow", "node-unreachable", "paused", "voters-unreachable",
+    "node-confirmed-down", "node-slow", "node-unreachable", "paused", "release-too-slow",
+    "voters-unreachable",
 }  # fmt: skip
 # These count only if they have appeared since the role began to change a running node.
 REGRESSIONS = {
