@@ -441,6 +441,7 @@ class Node(OrderedService):
                 view.claimants,
                 eligibility.reasons,
                 view.yielded,
+                lease_loss=leases.recent_loss,
                 last_passes=lambda system: self.parts.health.last_passes(system),
                 service=lambda: data_status(self.parts),
             ),

@@ -29,6 +29,7 @@ from flip.exclusive.lease_permit import LeasePermit
 from flip.exclusive.renewal_batches import Claims
 from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
+from flip.guard.running import PASSED
 from flip.journal.journal import EventDetails
 from flip.membership.roster import Change
 from flip.observers import call_each, isolated
@@ -158,6 +159,11 @@ class LeaseClient:
             for voter, seconds in self.permits[system].claimant.unreachable(now).items()
             if not self._may_be_held_down(voter, now)
         }
+
+    def recent_loss(self, system: str) -> str | None:
+        """Return `LeasePermit.recent_loss`, or None for a system without leases."""
+        permit = self.permits.get(system)
+        return None if permit is None else permit.recent_loss()
 
     def _may_be_held_down(self, voter: str, now: float) -> bool:
         """Return whether a voter's hold-down may last, or has left it no time to answer."""
@@ -309,6 +315,8 @@ class LeaseClient:
             was_serving = permit.is_serving(datum)
             permit.force(datum)
             if was_serving:
+                if step.details == PASSED and permit.recent_loss() is None:
+                    permit.note_loss(PASSED)
                 text = f"{system}: forcing the release of {datum}: {step.details}"
                 self._note("guarded", text, EventDetails(system, (datum,)))
         self._notify(system, (datum,))
@@ -323,10 +331,12 @@ class LeaseClient:
         if jump and any(permit.claimant.active for permit in self.permits.values()):
             for permit in self.permits.values():
                 permit.claimant.forfeit()
+                permit.note_loss("a jump of the wall clock voided the lease")
             self._note(
                 "clock",
                 f"the wall clock jumped {jump:+.1f} s relative to the monotonic clock: this host"
-                " may have been paused; releasing all exclusive resources to request new leases",
+                " may have been paused, so its leases are void; an exclusive resource is stopped"
+                " unless a new lease arrives first",
                 EventDetails(),
             )
             self._timers.by(self._clock.seconds(), self._check_lapses)

@@ -7,6 +7,7 @@ watchdog) has its deadline, at which it runs `down` even if the daemon cannot.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator
 
 from flip.exclusive.claimant import Claimant
@@ -15,6 +16,8 @@ from flip.guard.interface import CommonDeadline, Guard
 from flip.log import few
 from flip.programs.call import HookCall
 from flip.wire.messages import ClaimNumber
+
+RELEASE_DELAY = 1.0  # seconds from the loss of a lease within which its release begins
 
 
 class LeasePermit:
@@ -45,6 +48,7 @@ class LeasePermit:
         self._on_pending = on_pending
         self._on_deadline = on_deadline
         self._downs: dict[str, HookCall] = {}  # for each data point whose `alive` was started
+        self._loss = -math.inf, ""  # when and why a lease was last lost
         self._reported: set[str] = set()  # lapses that were already reported
         self._forced: set[str] = set()  # the guard refuses `alive` until these are relinquished
 
@@ -137,7 +141,18 @@ class LeasePermit:
             reason = self._explain(datum)
             if reason:
                 reasons.setdefault(reason, []).append(datum)
-        return lapsed, [f"{few(data)}: {reason}" for reason, data in reasons.items()]
+                self.note_loss(reason)
+        effect = "releasing before the lease expires"
+        return lapsed, [f"{few(data)}: {reason}; {effect}" for reason, data in reasons.items()]
+
+    def note_loss(self, reason: str) -> None:
+        """Record why a lease has just been lost, for the event about the release."""
+        self._loss = self._seconds(), reason
+
+    def recent_loss(self) -> str | None:
+        """Return why a lease was lost, if that can be the cause of a release that begins now."""
+        at, reason = self._loss
+        return reason if self._seconds() - at <= RELEASE_DELAY else None
 
     def _explain(self, datum: str) -> str:
         """Describe why a lease lapsed; return "" after a forfeit, which is reported separately."""
@@ -148,11 +163,12 @@ class LeasePermit:
             return ""  # a lapse leaves the old grants in place, so these were discarded
         quorum_time = sorted(grants.values())[-terms.quorum]
         # The voters whose newer grant would have extended the lease; 0.0 stands for no grant.
-        silent = [voter for voter in terms.voters if grants.get(voter, 0.0) <= quorum_time]
-        return (
-            f"lease not renewed by a quorum of voters for {now - quorum_time:.1f} s"
-            f" (no response from {', '.join(silent)}); releasing before the lease expires"
-        )
+        missing = [voter for voter in terms.voters if grants.get(voter, 0.0) <= quorum_time]
+        silent = [voter for voter in missing if self.claimant.is_unresponsive(voter, now)]
+        detail = f"no response from {', '.join(silent)}"
+        if silent != missing:
+            detail = f"no timely grant from {', '.join(missing)}; this node may have stalled"
+        return f"lease not renewed by a quorum of voters for {now - quorum_time:.1f} s ({detail})"
 
     def ends(self) -> float | None:
         """Return when the first lease of a started data point lapses unless renewed, or None."""

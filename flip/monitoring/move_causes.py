@@ -11,9 +11,10 @@ answering. It can make the member ineligible, and then hides the other causes in
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.config import ConfigSource
 from flip.membership.member import OPERATOR, describe_votes
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
@@ -48,6 +49,7 @@ class Cause(NamedTuple):
 VACANT = Cause("vacant", "no previous owner")
 RECOMPUTED = Cause("division", "the cause is unknown to this node")
 ISOLATED = Cause("isolated", "this node lost quorum")
+LAPSED = "lapsed"  # the reason for a lease that this node has lost
 REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 # For a member that advertises a state without its cause, as older versions do.
@@ -114,6 +116,7 @@ class MoveCauses:
     :param me: this node's ID.
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :param waits: tells `flip undrain` from other ends of a wait for failback.
+    :param lease_loss: returns why this node has just lost a lease of a system, or None.
     """
 
     def __init__(
@@ -122,11 +125,13 @@ class MoveCauses:
         seconds: Callable[[], float],
         own: Callable[[str], str | None],
         waits: FailbackWaits | None = None,
+        lease_loss: Callable[[str], str | None] = lambda system: None,
     ) -> None:
         self._me = me
         self._seconds = seconds
         self._own = own
         self._waits = waits
+        self._lease_loss = lease_loss
         # The latest cause and its time, by system or `_ALL_SYSTEMS`.
         self._latest: dict[str, tuple[float, Cause]] = {}
         # By member and system: the time and cause of a rise in its penalty, until that falls.
@@ -196,6 +201,13 @@ class MoveCauses:
             return _stopped(member)
         if before is not None and before.boot != after.boot:
             return restarted(member)
+        if member == self._me and (lapse := self._lease_loss(system)):
+            return Cause(LAPSED, lapse)
+        return self._of_handover(before, after, system)
+
+    def _of_handover(self, before: Record | None, after: Record, system: str) -> Cause:
+        """Return why a member that keeps running gives up data points of a system."""
+        member = after.member
         state = state_without_setting(after, system)
         if state in STATE_CAUSES:
             return self._ineligibility(after, system, state)
@@ -222,15 +234,27 @@ class MoveCauses:
         at, cause = self._demotions[member, system]
         return cause if self._seconds() - at <= RECENT else None
 
-    def of_lone_release(self, change: Change, system: str) -> Cause:
-        """Return why this node released data points while it had no quorum."""
+    def of_lone_release(
+        self, change: Change, system: str, cause: Cause = ISOLATED, missing: Sequence[str] = ()
+    ) -> Cause:
+        """Return why this node released data points while it had no quorum.
+
+        :param cause: as known when the release began.
+        :param missing: the peers that this node does not reach.
+        """
         record = change.record
         # The node would have released them with quorum too.
         requested = record is not None and (
             record.status in (Status.LEAVING, Status.LEFT)
             or exclusion_cause(record, system) is ExclusionCause.RESTARTING
         )
-        return self.of_loss(change, system) if requested else ISOLATED
+        if requested:
+            return self.of_loss(change, system)
+        if cause.reason == LAPSED:
+            return ISOLATED._replace(text=cause.text)
+        if missing:
+            return ISOLATED._replace(text=f"{ISOLATED.text} (missing: {few(missing)})")
+        return ISOLATED
 
     def of_failure(self, change: Change, system: str, before: Cause) -> Cause:
         """Return the cause of a move, extended if the intended next owner failed.

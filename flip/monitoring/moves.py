@@ -108,6 +108,7 @@ class MoveTracker:
         peer, which proves that it serves them although gossip fails (R12).
     :param last_passes: see `HealthChecks.last_passes`.
     :param service: returns the health verdict's state of each system.
+    :param lease_loss: see `MoveCauses`.
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
     :ivar last_claims: the last known claims of each member whose current ones are unknown.
@@ -124,6 +125,7 @@ class MoveTracker:
         yielded: Collection[tuple[str, str]] = (),
         last_passes: LastPasses = lambda system: (),
         service: Callable[[], Mapping[str, DataStatus]] = dict,
+        lease_loss: Callable[[str], str | None] = lambda system: None,
     ) -> None:
         self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
@@ -135,7 +137,7 @@ class MoveTracker:
         self._holders = holders
         self._yielded = yielded
         waits = FailbackWaits(membership.roster, self._config)
-        self._causes = MoveCauses(config.id, clock.seconds, own, waits)
+        self._causes = MoveCauses(config.id, clock.seconds, own, waits, lease_loss)
         self.last_claims: dict[str, Claims] = {}
         self._starts = OutageStarts(self._config, clock.seconds, membership, last_passes)
         self._service = service
@@ -246,8 +248,10 @@ class MoveTracker:
 
     def _compare_claims(self, change: Change, before: Claims | None, after: Claims | None) -> None:
         """Handle each difference between a member's claims; an absent member claims nothing."""
-        has = after if after is not None and change.state.present else NO_CLAIMS
-        had = before if before is not None and change.state_before.present else NO_CLAIMS
+        # Votes against this node release nothing here.
+        absent = (State.LEFT,) if change.member == self._me else (State.LEFT, State.DOWN)
+        has = after if after is not None and change.state not in absent else NO_CLAIMS
+        had = before if before is not None and change.state_before not in absent else NO_CLAIMS
         for system, old, new, changed in _transitions(had, has, self._losses):
             losses = self._losses[system]
             for loss, data in _grouped(changed, list(map(losses.get, changed))):
@@ -388,7 +392,8 @@ class MoveTracker:
             # Without quorum this node learns of the next owner too late, if at all.
             alone = member == self._me and not self._membership.has_quorum
             if alone:
-                cause = self._causes.of_lone_release(change, system)
+                missing = self._membership.quorum_tracker.unreachable()
+                cause = self._causes.of_lone_release(change, system, cause, missing)
                 self._note(RELEASED, system, data, cause, source=member, target=None)
             known = release or OwnerLoss(member, cause, outage_start=start)
             self._store_loss(system, data, replace(known, cause=cause, since=since, released=alone))

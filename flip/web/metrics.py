@@ -43,8 +43,8 @@ HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))  # (hook, wheth
 # The values of `reason` in events; one that is missing here is exported from its first move on.
 MOVE_REASONS = (
     "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
-    "failing", "fit", "isolated", "link", "not-ready", "penalty", "restarted", "restarting",
-    "returned", "role", "stopped", "undrained", "unfit", "unguarded", "vacant",
+    "failing", "fit", "isolated", "lapsed", "link", "not-ready", "penalty", "restarted",
+    "restarting", "returned", "role", "stopped", "undrained", "unfit", "unguarded", "vacant",
 )  # fmt: skip
 
 

@@ -197,6 +197,9 @@ class ServiceCase(DatabaseCase):
                 self.wait_for_move(owner)
                 self.rows.wait_for_row()
             self.revive(owner)
+        announced = owner.run("journalctl --boot=-1 --unit=flip --priority=crit")
+        assert_that(announced, contains_string("will reset this host"))
+        assert_that(owner.run("flip events"), contains_string("ended without releasing"))
         self.override([owner], "")
 
     def stall_flip_and_guard(self):
@@ -305,7 +308,11 @@ class FencedTests(ServiceCase):
         wait_until(lambda: not is_mounted(standby), "flip has stopped the stray mount")
 
     def test_failures_of_the_host_and_the_network(self):
+        warnings = "journalctl --quiet --identifier=flip --priority=warning"
+        assert_that(self.everywhere(warnings), equal_to([""] * 3))
+        first = self.owner()
         assert_that(self.power_off(), less_than(POWER_OFF))
+        assert_that("".join(self.everywhere(warnings)), contains_string(f"{first} is down"))
         self.kill_flip()
         self.isolate()
         self.isolate_during_slow_stop()

@@ -6,11 +6,12 @@ from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to, has_entries
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.alarms import Alarm, AlarmCode
+from flip.alarms import Alarm, AlarmCode, Severity
 from flip.log import LISTED
-from flip.monitoring.alarm_registry import DELAY, AlarmRegistry
+from flip.monitoring.alarm_registry import DELAY, AlarmRegistry, AlarmsMemory
 from flip.monitoring.events import plain
 from flip.monitoring.notify import variables
 from tests.reconciler.fakes import open_journal
@@ -24,7 +25,42 @@ class AlarmRegistryTests(SynchronousTestCase):
         self.journal = open_journal(Path(self.mktemp()), self.clock)
         self.addCleanup(self.journal.close)
         self.derived = []
-        self.registry = AlarmRegistry(self.clock, self.journal, lambda: self.derived)
+        self.expected = False
+        self.registry = AlarmRegistry(
+            self.clock, self.journal, lambda: self.derived, lambda alarm: self.expected
+        )
+        self.logs = self.enterContext(capturedLogs())
+
+    def levels(self):
+        """Publish twice, and return the levels of the lines since the last call."""
+        self.registry.publish()
+        self.registry.publish()
+        levels = [event["log_level"].name for event in self.logs]
+        self.logs.clear()
+        return levels
+
+    def test_every_alarm_is_logged_once_at_its_severity(self):
+        for code in AlarmCode:
+            level = "critical" if code.severity is Severity.CRITICAL else "warn"
+            self.derived = [Alarm(code, "derived", "subject")]
+            self.registry.set(code, "reported")
+            self.registry.set(code, "reworded")
+            assert_that(self.levels(), equal_to([level, "info", level]), code)
+            self.derived = []
+            self.registry.set(code, None)
+            assert_that(self.levels(), equal_to(["info", "info"]), code)
+
+    def test_alarm_becomes_a_warning_when_it_is_no_longer_expected(self):
+        self.expected = True
+        self.derived = [Alarm(AlarmCode.VOTERS_UNREACHABLE, "text")]
+        assert_that(self.levels(), equal_to(["info"]))
+        self.expected = False
+        assert_that(self.levels(), equal_to(["warn"]))
+
+    def test_graceful_restart_repeats_no_warning(self):
+        self.registry.resume(AlarmsMemory((("realtime-denied", "text", "", None),)))
+        self.registry.set(AlarmCode.REALTIME_DENIED, "text")
+        assert_that(self.levels(), equal_to(["info"]))
 
     def events(self):
         """Return the events that follow an unrelated one."""

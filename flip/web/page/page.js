@@ -179,7 +179,7 @@ function showMember(where, id, member, find) {
   if (there && drained) state += ", drained";
   title.append(element("span", id === status.id ? `${state}, this node` : state));
   const parts = [title];
-  if (member.votes.length) parts.push(element("p", `unreachable from ${few(member.votes.map(voter))}`, "dim"));
+  if (member.votes.length) parts.push(element("p", `failure votes: ${few(member.votes.map(voter))}`, "dim"));
   else if (!reached(member)) parts.push(element("p", "unreachable from this node; showing its last known state", "dim"));
   if (there && member.paused) parts.push(element("p", "paused by an operator", "dim"));
   if (there) parts.push(...systems.flatMap(([name, one]) => points(name, one, find, member.status)));
