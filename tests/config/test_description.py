@@ -71,6 +71,8 @@ class DescriptionTests(SynchronousTestCase):
             ("config", None, {"kernel_lease": 3000}, ".kernel_lease: (not set) -> 3000"),
             ("data", None, [{"id": "x", "prefer": "b"}], '.x.prefer: (not set) -> "b"'),
             ("data", None, [["x", "y"]], '.x.members: ["x"] -> ["x", "y"]'),
+            ("data", [["x"]], [["x", "y"]], '.x.members: ["x"] -> ["x", "y"]'),
+            ("data", [["x"]], [{"id": "x", "prefer": "b"}], '.x.prefer: (not set) -> "b"'),
         ):  # fmt: skip
             self.assert_described(*case)
 

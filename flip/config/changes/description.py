@@ -111,7 +111,8 @@ def _points(path: JsonPath, before: Values, after: Values) -> Iterator[str]:
     """Describe the settings of the data points that are new or remain."""
     for id, point in after.items():
         former = before.get(id, id)
-        if not identical(former, point):
+        is_plain = former == point == id
+        if not is_plain and not identical(former, point):
             yield from _settings((*path, id), _point_settings(former), _point_settings(point))
 
 

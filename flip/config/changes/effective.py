@@ -28,11 +28,16 @@ DERIVED = {  # fields that are computed, or whose changes are reported separatel
 }  # fmt: skip
 
 
-def effective_settings(config: Config) -> dict[str, Any]:
-    """Return the settings of a configuration; they include its secrets."""
+def effective_settings(config: Config, other: Config) -> dict[str, Any]:
+    """Return the settings of a configuration, including its secrets, to compare with `other`.
+
+    A data point that is the same in both is reduced to its ID, because there may be 100,000.
+    """
     values = _fields(config)
     values["servers"] = {id: _server(server) for id, server in config.servers.items()}
-    systems = {name: _system(system) for name, system in config.systems.items()}
+    systems = {
+        name: _system(system, other.systems.get(name)) for name, system in config.systems.items()
+    }
     values["cluster"] = {"system": systems}
     if config.witness:
         witness = _fields(config.witness) | {"ping": config.witness.addresses}
@@ -88,7 +93,7 @@ def _server(server: Server) -> dict[str, Any]:
     return _section(SERVER, values)
 
 
-def _system(system: System) -> dict[str, Any]:
+def _system(system: System, other: System | None) -> dict[str, Any]:
     values = _fields(system)
     if system.units or not system.alive:  # the file has no such hooks
         del values["alive"], values["down"]
@@ -96,7 +101,8 @@ def _system(system: System) -> dict[str, Any]:
     values["lease"] = system.lease or None
     values["failback"] = _failback(system.failback)
     values["keepalived_notify"] = tuple(map(_scripts, system.keepalived_notify))
-    special = system.special
+    others = other.special if other else {}
+    special = {id: point for id, point in system.special.items() if _differs(point, others.get(id))}
     values["data"] = [_point(special[id]) if id in special else id for id in system.data]
     checks = tuple(map(_check, system.checks))
     values["check"] = checks[0] if isinstance(system.check, Check) else checks
@@ -111,6 +117,12 @@ def _failback(seconds: float) -> object:
     if math.isinf(seconds):
         return "manual"
     return {"after": _json(seconds * 1000)} if seconds else "auto"
+
+
+def _differs(point: Point, other: Point | None) -> bool:
+    if other is None or point.own_config != other.own_config:
+        return True
+    return point.members != other.members or point.prefer != other.prefer
 
 
 def _point(point: Point) -> dict[str, Any]:

@@ -85,8 +85,8 @@ def changes(before: Config, after: Config, leaving: Collection[str] = ()) -> lis
 
     :param leaving: the servers that are left out, because the caller describes them.
     """
-    old = effective_settings(before)
-    new = effective_settings(after)
+    old = effective_settings(before, after)
+    new = effective_settings(after, before)
     for settings in (old, new):
         if after.revision:  # its `config_version` is computed
             settings.pop("config_version", None)
