@@ -49,7 +49,7 @@ def read(path: str | int) -> Document:
     :raises UnparsableDocument: the file cannot be read, or is not JSON.
     """
     try:
-        with open(path, "rb", closefd=not isinstance(path, int)) as file:
+        with open(os.dup(path) if isinstance(path, int) else path, "rb") as file:
             mode = os.fstat(file.fileno()).st_mode
             content = file.read(MAX_SIZE + 1)
     except FileNotFoundError:
