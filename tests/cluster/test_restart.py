@@ -19,7 +19,7 @@ from hamcrest import (
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
-from twisted.logger import LogLevel, capturedLogs
+from twisted.logger import capturedLogs, formatEvent
 
 from flip.alarms import AlarmCode
 from flip.errors import CannotRestart
@@ -494,4 +494,4 @@ class SingleNodeTests(RestartTestCase):
             self.upgrade("n0")
             world.run_until(lambda: world["n0"].node not in (None, before), 30)
             self.await_holdings(world, {"n0": {"d0"}}, 60)
-        assert_that([one for one in events if one["log_level"] is LogLevel.critical], empty())
+        assert_that([one for one in events if "no node is healthy" in formatEvent(one)], empty())

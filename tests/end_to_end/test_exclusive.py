@@ -159,7 +159,7 @@ class DaemonTests(ExclusiveTestCase):
         assert_that(released, less_than(taken))
         cluster.nodes["flip1"].send(signal.SIGCONT)
         cluster.await_default_placement()
-        why = f"the lease watchdog is releasing {datum}: {PASSED}"
+        why = f"forcing the release of {datum}: {PASSED}"
         assert_that(cluster.logged("flip1"), contains_string(why))
         self.assert_one_owner()
 

@@ -18,6 +18,7 @@ TIMING = (
     "tests.network.test_virtual_mac",
     # A node must return within the grace period of `flip restart`, which no setting extends.
     "tests.end_to_end.test_notify.NotifyTests.test_notify_alarm_survives_a_restart",
+    "tests.end_to_end.test_reset_announcement",
     "tests.end_to_end.test_restart",
     "tests.end_to_end.test_restart_launch",
     "tests.end_to_end.test_upgrade.FourthReleaseRestartTests",
