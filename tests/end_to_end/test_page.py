@@ -32,6 +32,13 @@ CLICK = f"""
 BARS = 'document.querySelectorAll("#picture .point").length'
 TIMELINE = 'document.getElementById("picture").textContent'
 LOADING = '!document.getElementById("loading").hidden'
+PHONE = {"width": 360, "height": 640, "deviceScaleFactor": 1, "mobile": True}
+# The rows of the owners that are completely on a phone's first screen.
+FIRST_SCREEN = """[...document.querySelectorAll("#systems dd")]
+  .filter((row) => row.getBoundingClientRect().bottom <= 640)
+  .filter((row) => row.getBoundingClientRect().right <= 360)
+  .map((row) => [row.previousSibling.textContent, row.textContent, row.className])
+"""
 NOTHING = {"headline": "", "troubles": "", "members": {}}  # before the page has loaded
 
 
@@ -42,6 +49,9 @@ class BrowserTests(DaemonTestCase):
         require(PROGRAM)
         self.nodes = self.cluster()
         self.nodes.system["data"].append(MARKUP)
+        self.nodes.system["hook_timeout"] = 60_000
+        self.broken = self.nodes.root / "broken"
+        self.nodes.system["check"] = {"run": ["test", "!", "-e", str(self.broken)], "timeout": 5000}
         ports = free_ports(LOOPBACK, len(IDS))
         for id, port in zip(IDS, ports, strict=True):
             http = {"listen": f"{LOOPBACK}:{port}"}
@@ -80,6 +90,36 @@ class BrowserTests(DaemonTestCase):
         self.assertIn("node-down", self.browser.value(SHOWN)["troubles"])
         self.nodes.wait(lambda: "held by flip since" in self.explanation(), 30, self.explanation)
         assert_that(self.browser.value('document.querySelectorAll("u").length'), equal_to(0))
+
+    def await_first_screen(self, headline: str, *rows: list[str]) -> None:
+        """Wait until a phone shows this headline and exactly these owners without scrolling."""
+
+        def shown() -> tuple[str, list[list[str]]]:
+            page = self.browser.value(SHOWN) or NOTHING
+            return page["headline"].partition(":")[0], sorted(self.browser.value(FIRST_SCREEN))
+
+        self.nodes.wait(lambda: shown() == (headline, sorted(rows)), 30, lambda: str(shown()))
+
+    def test_phone_shows_owners_first_and_marks_those_that_do_not_serve(self):
+        second, first = DATA
+        self.browser.send("Emulation.setDeviceMetricsOverride", **PHONE)
+        staying = ["flip", first, ""]
+        self.await_first_screen("healthy", staying, ["flip1", f"{MARKUP}, {second}", ""])
+        stopped = self.nodes.root / "stopped"
+        self.nodes.hook("ip_down", f"until [ -e '{stopped}' ]; do sleep 0.1; done")
+        self.addCleanup(stopped.touch)
+        self.nodes.flip("drain", "-c", str(self.nodes.write()), "--id", "flip1")
+        moving = ["flip1", f"{MARKUP}, {second} (moving)", "moving"]
+        self.await_first_screen("healthy, 2 data points moving", staying, moving)
+        stopped.touch()
+        everything = f"{MARKUP}, {first}, {second}"
+        self.await_first_screen("healthy", ["flip", everything, ""])
+        self.nodes.kill("flip1")
+        self.await_first_screen("WARNING", ["flip", everything, ""])
+        self.broken.touch()
+        self.await_first_screen("CRITICAL", ["flip", f"{everything} (service fails)", "bad"])
+        failing = [f"{datum} (service fails)" for datum in (*DATA, MARKUP)]
+        self.await_page("CRITICAL", "service-down", flip=failing, flip1=[], flip2=[])
 
     def test_open_page_shows_a_pause_and_its_end(self):
         second, first = DATA

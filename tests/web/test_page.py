@@ -29,7 +29,7 @@ class PageTests(ClusterTestCase):
         site = site_of(self.example_cluster(), "flip")
         page = get(site, "/")
         assert_that(page.headers["Content-Type"], contains_string("text/html"))
-        named = re.findall(r'(?:src|href)="([^":]+)"', page.body.decode())
+        named = re.findall(r'(?:src|href)="([^":#]+)"', page.body.decode())
         assert_that(len(named), greater_than(2))
         for name in named:
             answer = get(site, f"/{name}")

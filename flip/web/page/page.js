@@ -8,6 +8,7 @@ const STALE = 12000; // milliseconds without a status before the page is marked 
 const PROBE_TIMEOUT = 2000; // milliseconds in which a live node answers a probe
 const LABELS = { probably_down: "probably down", joining: "not ready", unfit: "unhealthy" }; // as in `flip status`
 const MOST_SHOWN = 200; // data points per node and system
+const MOST_OWNERS = 8; // rows per system in the summary of the owners
 const MOST_EVENTS = 200;
 const MOST_PAGES = 15; // pages of events to load initially
 
@@ -101,9 +102,14 @@ function show(troubles) {
   const count = troubles.length;
   setText($("node"), status.id);
   $("node").parentElement.className = count ? troubles[0].severity : "good";
-  verdict = count ? quantity(count, "problem") : "healthy";
+  const systems = Object.entries(status.data);
+  const moving = systems.reduce((sum, [, data]) => sum + data.moving.length, 0);
+  const healthy = moving ? `healthy, ${quantity(moving, "data point")} moving` : "healthy";
+  verdict = count ? `${troubles[0].severity.toUpperCase()}: ${quantity(count, "problem")}` : healthy;
+  setText($("worst"), count ? troubles[0].text : "");
   $("troubles").replaceChildren(...troubles.map(trouble));
-  $("systems").replaceChildren(...Object.entries(status.data).map(system));
+  systems.sort(([, first], [, second]) => isCritical(second) - isCritical(first));
+  $("systems").replaceChildren(...systems.map(system));
   showMembers();
   explain();
   loadNextOwner();
@@ -117,18 +123,82 @@ function trouble(one) {
   return made;
 }
 
+function isCritical(data) {
+  return [data.unserved, data.twice, data.failing ?? {}, data.incomplete].some((part) => Object.keys(part).length);
+}
+
 function system([name, data]) {
   const made = element("li", `${name}: ${quantity(data.points, "data point")}`);
   const units = status.systems[name]?.units ?? [];
   if (units.length) made.append(", ", element("span", `units: ${few(units)}`, "dim"));
-  if (data.unserved.length) made.append(", ", element("span", `unserved: ${few(data.unserved)}`, "bad"));
   if (data.twice.length) made.append(", ", element("span", `split brain: ${few(data.twice)}`, "bad"));
   const device = status.guard?.device;
   if (device && name in device.systems) {
     const state = device.systems[name] ? "unusable" : device.armed ? "armed" : "not armed";
     made.append(", ", element("span", `this node's watchdog device is ${state}`, device.systems[name] ? "bad" : "dim"));
   }
+  const owners = ownerRows(name, data);
+  const list = element("dl");
+  for (const { label, text, style } of owners.slice(0, MOST_OWNERS)) {
+    list.append(element("dt", label, style), element("dd", text, style));
+  }
+  made.append(list);
+  if (owners.length > MOST_OWNERS) made.append(element("div", "The other owners are under Nodes.", "dim"));
   return made;
+}
+
+// Return who has a system's data points: a row for each node and condition, with outages first.
+function ownerRows(name, data) {
+  const found = [];
+  const ownerless = new Set([...data.unserved, ...data.moving]);
+  for (const [id, member] of Object.entries(status.members)) {
+    if (!isPresent(member)) continue;
+    const groups = new Map();
+    for (const [datum, condition] of conditions(id, name)) {
+      ownerless.delete(datum);
+      if (!groups.has(condition)) groups.set(condition, []);
+      groups.get(condition).push(datum);
+    }
+    for (const [condition, names] of groups) found.push(ownerRow(id, names, condition));
+  }
+  for (const condition of ["moving", "unserved"]) {
+    const names = data[condition].filter((datum) => ownerless.has(datum));
+    if (names.length) found.unshift(ownerRow("no owner", names, condition));
+  }
+  return ["bad", "moving", ""].flatMap((style) => found.filter((row) => row.style === style));
+}
+
+function ownerRow(label, names, condition) {
+  return { label, text: withCondition(few(names.sort(byName)), condition), style: styleOf(condition) };
+}
+
+// Return, for each data point that a node claims, why it does not serve it; "" if it does.
+function conditions(id, name) {
+  const member = status.members[id];
+  const data = status.data[name] ?? {};
+  const found = new Map();
+  for (const [datum, phase] of Object.entries(member.systems[name]?.claims ?? {})) {
+    found.set(datum, phase === "held" ? "" : phase);
+  }
+  for (const [condition, names] of [
+    ["moving", data.moving],
+    ["unserved", data.unserved],
+    ["missing", data.incomplete?.[id]],
+    ["service fails", data.failing?.[id]],
+    ["unreachable", reached(member) ? [] : [...found.keys()]],
+  ]) {
+    for (const datum of names ?? []) if (found.has(datum)) found.set(datum, condition);
+  }
+  return found;
+}
+
+function withCondition(text, condition) {
+  return condition ? `${text} (${condition})` : text;
+}
+
+function styleOf(condition) {
+  if (["unserved", "missing", "service fails", "unreachable"].includes(condition)) return "bad";
+  return condition ? "moving" : "";
 }
 
 function few(names) {
@@ -153,7 +223,8 @@ function showMembers() {
     }
     // Render only the nodes that changed; a cluster can have hundreds.
     const { state, votes, paused, systems } = member;
-    const key = JSON.stringify([find, state, member.status, votes, reached(member), paused, systems]);
+    const claims = Object.keys(systems).map((name) => [...conditions(id, name).values()]);
+    const key = JSON.stringify([find, state, member.status, votes, reached(member), paused, systems, claims]);
     if (key !== shown.key) {
       shown.key = key;
       showMember(shown.element, id, member, find);
@@ -161,12 +232,16 @@ function showMembers() {
   }
 }
 
+function isPresent(member) {
+  return member.state === "alive" || member.state === "probably_down";
+}
+
 function reached(member) {
   return member.reachable !== false;
 }
 
 function showMember(where, id, member, find) {
-  const there = member.state === "alive" || member.state === "probably_down";
+  const there = isPresent(member);
   const systems = Object.entries(member.systems);
   // Waiting for failback and being a standby are normal for a spare node.
   const excluded = systems.some(([, one]) => !one.eligible && !["returned", "standby"].includes(one.standing));
@@ -182,7 +257,7 @@ function showMember(where, id, member, find) {
   if (member.votes.length) parts.push(element("p", `failure votes: ${few(member.votes.map(voter))}`, "dim"));
   else if (!reached(member)) parts.push(element("p", "unreachable from this node; showing its last known state", "dim"));
   if (there && member.paused) parts.push(element("p", "paused by an operator", "dim"));
-  if (there) parts.push(...systems.flatMap(([name, one]) => points(name, one, find, member.status)));
+  if (there) parts.push(...systems.flatMap(([name, one]) => points(id, name, one, find, member.status)));
   if (!systems.length) parts.push(element("p", "arbiter", "dim"));
   where.replaceChildren(...parts);
   where.hidden = find !== "" && !where.querySelector(".data"); // no data point matches the search
@@ -192,7 +267,7 @@ function voter(id) {
   return id.startsWith("/") ? `the ${id.slice(1)}` : id;
 }
 
-function points(name, one, find, lifecycle) {
+function points(id, name, one, find, lifecycle) {
   const all = Object.keys(one.claims);
   const found = find ? all.filter((datum) => datum.toLowerCase().includes(find)) : all;
   if (find && !found.length) return [];
@@ -203,12 +278,14 @@ function points(name, one, find, lifecycle) {
   const standing = labels.length ? ` (${labels.join(", ")})` : "";
   const title = element("p", `${name}${standing}: ${number.format(all.length)}`, "dim");
   const list = element("ul", undefined, "data");
-  const whole = !find && all.length > 20 && all.length === status.data[name]?.points;
+  const byDatum = conditions(id, name);
+  const servesAll = ![...byDatum.values()].some(Boolean);
+  const whole = !find && servesAll && all.length > 20 && all.length === status.data[name]?.points;
   for (const datum of whole ? [] : found.sort(byName).slice(0, MOST_SHOWN)) {
-    const phase = one.claims[datum];
-    const chip = element("button", phase === "held" ? datum : `${datum} (${phase})`);
+    const condition = byDatum.get(datum);
+    const chip = element("button", withCondition(datum, condition));
     chip.dataset.about = JSON.stringify(["datum", name, datum]);
-    const item = element("li", undefined, phase === "held" ? "" : "moving");
+    const item = element("li", undefined, styleOf(condition));
     item.append(chip);
     list.append(item);
   }

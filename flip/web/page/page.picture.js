@@ -278,7 +278,8 @@ function aboutDatum(system, datum) {
   const last = moves.find(isTakeover);
   const isKnown = last && owners.includes(last.to);
   const since = isKnown ? ` since ${moment(last)}` : " since before the loaded history";
-  const has = `held by ${owners.join(" and ")}${hasHistory() ? since : ""}`;
+  const holders = owners.map((id) => withCondition(id, conditions(id, system).get(datum)));
+  const has = `held by ${holders.join(" and ")}${hasHistory() ? since : ""}`;
   const latest = moves.slice(0, 5).map((event) => `${moment(event)}: ${event.text}`);
   const isNext = upcoming.system === system && upcoming.datum === datum && upcoming.id && !owners.includes(upcoming.id);
   const next = isNext && (owners.length ? `next owner: ${upcoming.id}` : `assigned to ${upcoming.id}`);
