@@ -25,6 +25,21 @@ groups:
           summary: "{{ $labels.system }}: {{ $value }} data point(s) not served by any node"
           description: "Run 'flip status' to see the affected data points and the cause."
 
+      - alert: FlipServiceDown
+        expr: |
+          max by (job, system) (
+            flip_service_down and on (job, instance) flip_in_touch == 1
+            or flip_service_down unless on (job) flip_in_touch == 1
+          ) > 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.system }}: the service of {{ $value }} data point(s) works on no node"
+          description: >-
+            {{ range printf "group by (member) (flip_owner{job=%q, system=%q} == 0)" $labels.job $labels.system | query | sortByLabel "member" -}}
+            {{ .Labels.member }} is an owner, but does not serve. {{ end -}}
+            Run 'flip status' on an owner to see the cause.
+
       - alert: FlipDataServedTwice
         expr: max by (job, system) (flip_served_twice) > 0
         for: 1m
@@ -58,7 +73,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} would not survive the loss of a host: {{ $labels.code }}"
-          description: "Run 'flip health' on any node to see what is missing."
+          description: >-
+            {{ range printf "group by (member) (flip_member_drained{job=%q} == 1)" $labels.job | query | sortByLabel "member" -}}
+            {{ .Labels.member }} is drained. {{ end -}}
+            Run 'flip health' on any node to see what is missing.
 
       # A server that has not joined, or a silent lease voter. FlipMemberDown covers a failed node.
       - alert: FlipServerMissing
@@ -71,10 +89,19 @@ groups:
           summary: "{{ $labels.job }} has had the alarm {{ $labels.code }} for 15 minutes"
           description: "Run 'flip health' on any node to see which server is missing."
 
+      - alert: FlipPaused
+        expr: max by (job, member) (flip_member_paused) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} is paused, and does not react to a failure of its service"
+          description: "Run 'flip resume' on that node when the work is done."
+
       # The excluded codes are routine, or have their own rules. Older nodes report only a count.
       - alert: FlipAlarm
         expr: |
-          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|split-brain|no-standby|quorum-at-risk|voters-at-risk|voters-unreachable"}
+          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|service-down|split-brain|no-standby|quorum-at-risk|voters-at-risk|voters-unreachable"}
+          unless (flip_alarm{code="paused"} and on (job) flip_member_paused == 1)
           or (flip_alarms > 0 unless on (job, instance) flip_alarm)
         for: 1m
         labels: {severity: '{{ or $labels.severity "warning" }}'}
@@ -121,3 +148,15 @@ groups:
         annotations:
           summary: "no node of {{ $labels.job }} can be scraped"
           description: "The whole cluster is down, or Prometheus cannot reach it."
+
+      # Pages for a CRITICAL verdict that no rule above reports, as when its cause keeps changing.
+      # This rule must be the last, so that it sees the alerts of the same evaluation.
+      - alert: FlipCritical
+        expr: |
+          max by (job) (flip_verdict) == 2
+          unless on (job) ALERTS{alertname=~"Flip.+", alertname!="FlipCritical", alertstate="firing", severity="critical"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the verdict of {{ $labels.job }} is CRITICAL"
+          description: "Run 'flip health' on each node to see the cause."

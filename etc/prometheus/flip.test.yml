@@ -159,6 +159,8 @@ tests:
     input_series:
       - series: 'flip_alarm{job="flip", instance="a", code="no-standby", severity="warning", subject="ip"}'
         values: "1x10 stale _x4 1x20"
+      - {series: 'flip_member_drained{job="flip", instance="a", member="a"}', values: "0x35"}
+      - {series: 'flip_member_drained{job="flip", instance="a", member="b"}', values: "1x35"}
     alert_rule_test:
       - {eval_time: 10m, alertname: FlipAlarm}
       - {eval_time: 10m, alertname: FlipAtRisk}
@@ -168,7 +170,7 @@ tests:
           - exp_labels: {job: flip, code: no-standby, subject: ip, severity: warning}
             exp_annotations:
               summary: "flip would not survive the loss of a host: no-standby"
-              description: "Run 'flip health' on any node to see what is missing."
+              description: "b is drained. Run 'flip health' on any node to see what is missing."
 
   # A lease voter is rebooted, and later a configured server does not join.
   - interval: 1m
@@ -190,3 +192,68 @@ tests:
               summary: "flip has had the alarm node-down for 15 minutes"
               description: "Run 'flip health' on any node to see which server is missing."
       - {eval_time: 35m, alertname: FlipServerMissing}
+
+  # The service fails on all nodes, and b keeps the data point. That pages once.
+  - interval: 15s
+    input_series:
+      - {series: 'flip_in_touch{job="flip", instance="a"}', values: "1x10"}
+      - {series: 'flip_verdict{job="flip", instance="a"}', values: "2x10"}
+      - {series: 'flip_service_down{job="flip", instance="a", system="db"}', values: "1x10"}
+      - {series: 'flip_owner{job="flip", instance="a", system="db", datum="x", member="b"}', values: "0x10"}
+      - {series: 'flip_owner{job="flip", instance="a", system="db", datum="y", member="a"}', values: "1x10"}
+      - series: 'flip_alarm{job="flip", instance="a", code="service-down", severity="critical", subject="db"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 15s
+        alertname: FlipServiceDown
+        exp_alerts:
+          - exp_labels: {job: flip, system: db, severity: critical}
+            exp_annotations:
+              summary: "db: the service of 1 data point(s) works on no node"
+              description: "b is an owner, but does not serve. Run 'flip status' on an owner to see the cause."
+      - {eval_time: 2m, alertname: FlipAlarm}
+      - {eval_time: 2m, alertname: FlipCritical}
+
+  # The verdict stays CRITICAL, but no single cause lasts long enough for its own rule.
+  - interval: 15s
+    input_series:
+      - {series: 'flip_verdict{job="flip", instance="a"}', values: "2x7"}
+      - {series: 'flip_unserved{job="flip", instance="a", system="db"}', values: "1 0 1 0 1 0 1 0"}
+      - {series: 'flip_service_down{job="flip", instance="a", system="db"}', values: "0 1 0 1 0 1 0 1"}
+    alert_rule_test:
+      - eval_time: 90s
+        alertname: FlipCritical
+        exp_alerts:
+          - exp_labels: {job: flip, severity: critical}
+            exp_annotations:
+              summary: "the verdict of flip is CRITICAL"
+              description: "Run 'flip health' on each node to see the cause."
+
+  # b is drained with a slow stop, is upgraded for 3 minutes, and stays drained. No alert fires.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="flip", instance="b"}', values: "1x4 0x2 1x22"}
+      - {series: 'flip_in_touch{job="flip", instance="a"}', values: "1x30"}
+      - {series: 'flip_verdict{job="flip", instance="a"}', values: "0x4 1x2 0x22"}
+      - {series: 'flip_member_drained{job="flip", instance="a", member="b"}', values: "1x30"}
+      - {series: 'flip_moving{job="flip", instance="a", system="db"}', values: "1x3 0x26"}
+      - {series: 'flip_owner{job="flip", instance="a", system="db", datum="x", member="b"}', values: "0x3 stale"}
+      - series: 'flip_alarm{job="flip", instance="a", code="node-stopped", severity="warning", subject="b"}'
+        values: "_x5 1x2 stale"
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
+
+  # A pause is one alert, however many nodes report it. Older nodes have only the alarm.
+  - interval: 1m
+    input_series:
+      - {series: 'flip_member_paused{job="flip", instance="a", member="a"}', values: "0x2"}
+      - {series: 'flip_member_paused{job="flip", instance="a", member="b"}', values: "1x2"}
+      - {series: 'flip_member_paused{job="flip", instance="b", member="b"}', values: "1x2"}
+      - {series: 'flip_alarm{job="flip", instance="a", code="paused", severity="warning"}', values: "1x2"}
+      - {series: 'flip_alarm{job="old", instance="x", code="paused", severity="warning"}', values: "1x2"}
+    promql_expr_test:
+      - expr: count by (alertname, job, member) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="FlipPaused", job="flip", member="b"}', value: 1}
+          - {labels: '{alertname="FlipAlarm", job="old"}', value: 1}

@@ -25,10 +25,13 @@ from flip.errors import WireError
 from flip.journal.journal import Event
 from flip.membership.roster import State
 from flip.monitoring.events import EventSubscriber
-from flip.monitoring.move_messages import is_takeover
-from flip.monitoring.parts import RunningNode
-from flip.monitoring.status_types import MemberStatus, NodeStatus
+from flip.monitoring.handovers import PLANNED
+from flip.monitoring.move_messages import UNSERVED, is_takeover
+from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.status_types import DataStatus, MemberStatus, NodeStatus
+from flip.web.owner_metrics import owner_metrics
 from flip.web.response import Response
+from flip.wire.eligibility import ExclusionCause
 
 # prometheus_client has no constant with this value in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
@@ -49,18 +52,29 @@ MOVE_REASONS = (
 
 
 class MoveCounter:
-    """Counters of moves and of time without an owner, derived from the node's events."""
+    """Counters of moves and of time without an owner, derived from the node's events.
+
+    A planned move adds no time, unless it was so late that an `unserved` event reported it.
+    """
 
     def __init__(self) -> None:
         self._moves: Counter[tuple[str, str]] = Counter()  # by system and reason
         self._unserved: defaultdict[str, float] = defaultdict(float)  # seconds, by system
+        self._reported: defaultdict[str, set[str]] = defaultdict(set)  # as unserved, by system
 
     def count(self, event: Event) -> None:
         """Count an event if it reports an acquisition."""
         about = event.about
-        if is_takeover(event) and about.system is not None:
+        if about.system is None:
+            return
+        reported = self._reported[about.system]
+        if event.kind == UNSERVED:
+            reported.update(about.data)
+        elif is_takeover(event):
             self._moves[about.system, about.reason or ""] += len(about.data)
-            self._unserved[about.system] += (about.unserved or 0.0) * len(about.data)
+            outages = reported.intersection(about.data) if about.reason in PLANNED else about.data
+            self._unserved[about.system] += (about.unserved or 0.0) * len(outages)
+            reported.difference_update(about.data)
 
     def families(self, systems: Iterable[str] = ()) -> Iterator[Any]:
         """Yield the counters, including those of `systems` that are still zero."""
@@ -78,7 +92,7 @@ class MoveCounter:
         yield moves
         unserved = CounterMetricFamily(
             "flip_unserved_seconds",
-            "Upper bound of the time that moved data points had no owner, summed over data points.",
+            "Time that moved data points were unserved, summed over them; excludes planned moves.",
             labels=["system"],
         )
         for system, seconds in self._unserved.items():
@@ -128,7 +142,9 @@ class Metrics:
         )
         yield from _node_metrics(status)
         yield from _member_metrics(status["members"])
+        yield from _maintenance_metrics(node, status)
         yield from _system_metrics(status)
+        yield from owner_metrics(status)
         yield _check_metric(status)
         yield from self._moves.families(node.config.systems)
         yield from _traffic_metrics(status["traffic"])
@@ -174,6 +190,11 @@ def _node_metrics(status: NodeStatus) -> Iterator[Any]:
         yield GaugeMetricFamily(name, help_text, value=float(value))
     # "troubles" has all problems that this node sees, and "alarms" only those that it has raised.
     counts = Counter[str](problem["severity"] for problem in status["troubles"])
+    yield GaugeMetricFamily(
+        "flip_verdict",
+        "The exit status of 'flip health': 0 is OK, 1 is WARNING, 2 is CRITICAL.",
+        value=max((Severity[name.upper()] for name in counts), default=Severity.OK),
+    )
     problems = GaugeMetricFamily(
         "flip_troubles", "Current problems by severity.", labels=["severity"]
     )
@@ -201,6 +222,26 @@ def _member_metrics(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
     for id, member in members.items():
         votes.add_metric([id], len(member["votes"]))
     yield votes
+
+
+def _maintenance_metrics(node: NodeParts, status: NodeStatus) -> Iterator[Any]:
+    drained = GaugeMetricFamily(
+        "flip_member_drained", "1 if any system is drained on the node.", labels=["member"]
+    )
+    paused = GaugeMetricFamily(
+        "flip_member_paused", "1 if any system is paused on the node.", labels=["member"]
+    )
+    for id, member in status["members"].items():
+        if id == status["id"]:  # a failing check hides the drain in the state that peers see
+            eligibility = node.reconciler.eligibility
+            drains = (eligibility.has(ExclusionCause.DRAINED, name) for name in status["systems"])
+            drained.add_metric([id], status["drained"] or any(drains))
+        else:
+            standings = [system["standing"] for system in member["systems"].values()]
+            drained.add_metric([id], "drained" in standings)
+        paused.add_metric([id], member["paused"] and State(member["state"]).present)
+    yield drained
+    yield paused
 
 
 def _system_metrics(status: NodeStatus) -> Iterator[Any]:
@@ -234,8 +275,18 @@ def _system_metrics(status: NodeStatus) -> Iterator[Any]:
         ),
         (
             "flip_unserved",
-            "Data points without an owner.",
+            "Data points without an owner, except in a planned move.",
             {system: len(fields["unserved"]) for system, fields in cluster},
+        ),
+        (
+            "flip_service_down",
+            "Data points that have an owner, but whose service works on no node.",
+            {system: _failing_count(fields) for system, fields in cluster},
+        ),
+        (
+            "flip_moving",
+            "Data points that are not served because of a planned move that is on schedule.",
+            {system: len(fields["moving"]) for system, fields in cluster},
         ),
         (
             "flip_served_twice",
@@ -252,6 +303,11 @@ def _system_metrics(status: NodeStatus) -> Iterator[Any]:
         for system, count in values.items():
             family.add_metric([system], count)
         yield family
+
+
+def _failing_count(system: DataStatus) -> int:
+    """Return the number of failing data points; each counts once, even with several replicas."""
+    return len({datum for data in system.get("failing", {}).values() for datum in data})
 
 
 def _check_metric(status: NodeStatus) -> Any:

@@ -12,7 +12,10 @@ from hamcrest import assert_that, close_to, contains_string, equal_to, greater_t
 from flip.durations import BOUNDS, Durations
 from flip.journal.journal import EventDetails
 from flip.monitoring import move_causes, moves
-from tests.cluster.case import ONE, ClusterTestCase
+from flip.monitoring.problems import find_problems, severity
+from flip.monitoring.status import status
+from flip.simulation.faults import read
+from tests.cluster.case import CHECK, ONE, TWO, ClusterTestCase, is_converged, larger
 from tests.matchers import has_entries
 from tests.web.client import get
 from tests.web.sites import scrape, site_of
@@ -84,6 +87,18 @@ class MetricsTests(ClusterTestCase):
         assert_that(found['flip_unserved_seconds_total{system="ip"}'], equal_to(3))
         site.close()
 
+    def test_planned_move_adds_time_only_if_it_was_reported_as_unserved(self) -> None:
+        world = self.example_cluster()
+        site = site_of(world, "flip")
+        site.begin()
+        self.addCleanup(site.close)
+        about = EventDetails("ip", (ONE,), "flip1", "flip", "drained", 25.0)
+        for kind, seconds in (("taken", 0), ("unserved", 0), ("taken", 25), ("taken", 25)):
+            world["flip"].running_node.parts.journal.note_event(kind, "", about)
+            world.run(1)
+            found = scrape(world, "flip", site)
+            assert_that(found['flip_unserved_seconds_total{system="ip"}'], equal_to(seconds))
+
     def test_counters_start_at_zero(self):
         """A series exists before its first occurrence, so increase() counts that one."""
         reasons = re.findall(r'Cause\(\s*"([^"]+)"', getsource(move_causes) + getsource(moves))
@@ -106,6 +121,88 @@ class MetricsTests(ClusterTestCase):
         answer = get(site, "/metrics")
         assert_that(answer.code, equal_to(501))
         assert_that(answer.json["error"], contains_string("pip install prometheus_client"))
+
+
+def owners(samples: dict[str, float]) -> dict[tuple[str, ...], float]:
+    """Return the values of `flip_owner`, by data point and node."""
+    pattern = re.compile(r'flip_owner{datum="(.*)",member="(.*)",')
+    return {
+        match.groups(): value for name, value in samples.items() if (match := pattern.match(name))
+    }
+
+
+class ClusterStateTests(ClusterTestCase):
+    """The verdict, the owners, and the nodes in maintenance."""
+
+    def after(self, world, *faults, seconds=10):
+        """Impose faults, and return the arbiter's metrics; its verdict must be `flip health`'s."""
+        for fault in faults:
+            read(f"{fault}@0").impose(world)
+        world.run(seconds)
+        found = scrape(world, "flip2")
+        problems = find_problems(status(world["flip2"].running_node.parts))
+        assert_that(found["flip_verdict"], equal_to(severity(problems)))
+        return found
+
+    def test_verdict_and_owners_follow_failures(self) -> None:
+        world = self.example_cluster()
+        for faults, verdict, expected in (
+            ((), 0, {(ONE, "flip"): 1, (TWO, "flip1"): 1}),
+            (("kill flip1",), 1, {(ONE, "flip"): 1, (TWO, "flip"): 1}),
+            (("kill flip",), 2, {}),
+        ):
+            found = self.after(world, *faults)
+            assert_that(found, has_entries(flip_verdict=verdict, flip_owners_omitted=0))
+            assert_that(owners(found), equal_to(expected))
+
+    def test_failing_service_is_critical_and_not_served(self) -> None:
+        found = self.after(self.example_cluster(check=CHECK), "fail-check flip,flip1")
+        assert_that(found, has_entries({"flip_verdict": 2, 'flip_service_down{system="ip"}': 2}))
+        assert_that(list(owners(found).values()), equal_to([0, 0]))
+
+    def test_slow_drain_is_a_move_and_neither_served_nor_unserved(self) -> None:
+        world = self.example_cluster(hook_timeout=15_000)
+        site = site_of(world, "flip2")
+        site.begin()
+        self.addCleanup(site.close)
+        found = self.after(world, "slow-hook flip1/down", "slow-hook flip/alive", "drain flip1")
+        expected = {'flip_moving{system="ip"}': 1, 'flip_unserved{system="ip"}': 0}
+        assert_that(found, has_entries(expected | {"flip_verdict": 0}))
+        assert_that(owners(found), equal_to({(ONE, "flip"): 1, (TWO, "flip1"): 0}))
+        world.run(25)
+        expected = {
+            'flip_moves_total{reason="drained",system="ip"}': 1,
+            'flip_unserved_seconds_total{system="ip"}': 0,
+        }
+        assert_that(scrape(world, "flip2", site), has_entries(expected))
+
+    def test_drained_and_paused_nodes_are_named(self) -> None:
+        world = self.example_cluster(check=CHECK)
+        expected = {
+            'flip_member_drained{member="flip"}': 0,
+            'flip_member_drained{member="flip1"}': 1,
+            'flip_member_paused{member="flip"}': 1,
+            'flip_member_paused{member="flip1"}': 0,
+        }
+        assert_that(self.after(world, "drain flip1/ip", "pause flip"), has_entries(expected))
+        self.after(world, "fail-check flip1")
+        assert_that(scrape(world, "flip1"), has_entries(expected))
+        found = self.after(world, "kill flip")
+        assert_that(found['flip_member_paused{member="flip"}'], equal_to(0))
+
+    def test_owners_are_limited_to_500_series_and_small_systems_come_first(self) -> None:
+        description = larger(2, 260)
+        systems = description["cluster"]["system"]
+        systems["small"] = systems["ip"] | {"data": ['a"b']}
+        systems["ip"] |= {"type": "replicate", "hook_concurrency": 1000}
+        description["servers"]["n1"]["systems"].append("small")
+        world = self.cluster(description)
+        world.start()
+        world.run(5)
+        self.assertTrue(is_converged(world))
+        found = scrape(world, "n0")
+        assert_that((len(owners(found)), found["flip_owners_omitted"]), equal_to((500, 21)))
+        assert_that(owners(found), has_entries({(r"a\"b", "n1"): 1}))
 
 
 class DurationsTests(ClusterTestCase):

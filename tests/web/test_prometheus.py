@@ -10,7 +10,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to, greater_than
 
-from flip.alarms import AlarmCode
+from flip.alarms import AlarmCode, Severity
 from tests.cluster.case import ClusterTestCase
 from tests.required import require
 from tests.samples import sampled
@@ -55,13 +55,14 @@ class PrometheusTests(ClusterTestCase):
         self.promtool(file)
 
     def test_dashboard_sums_all_clusters_in_an_outage(self):
-        """The top row adds up all clusters, with or without a quorum, and keeps no old value."""
+        """The top rows add up all clusters, with or without a quorum, and keep no old value."""
         metrics = ("flip_in_touch", "flip_unserved", "flip_members", "flip_alarms", "up")
+        metrics += ("flip_verdict", "flip_service_down", "flip_moving")
         nodes = {
-            'job="no-quorum",instance="a"': (0, 2, 1, 1, 1),
-            'job="no-quorum",instance="dead"': ("_", "_", "_", "_", 0),
-            'job="partitioned",instance="a"': (1, 1, 1, 0, 1),
-            'job="partitioned",instance="minority"': (0, 9, 9, 0, 1),
+            'job="no-quorum",instance="a"': (0, 2, 1, 1, 1, 2, 3, 4),
+            'job="no-quorum",instance="dead"': ("_", "_", "_", "_", 0, "_", "_", "_"),
+            'job="partitioned",instance="a"': (1, 1, 1, 0, 1, 1, 1, 1),
+            'job="partitioned",instance="minority"': (0, 9, 9, 0, 1, 2, 9, 9),
         }
         series = [
             {"series": f'{name}{{{labels},system="ip",state="down"}}', "values": str(value)}
@@ -73,10 +74,50 @@ class PrometheusTests(ClusterTestCase):
         assert_that({target.get("instant") for target in targets}, equal_to({True}))
         queries = [
             {"expr": target["expr"].replace("$job", ".+"), "eval_time": at, "exp_samples": samples}
-            for target, value in zip(targets, (3, 2, 2, 1, 1), strict=True)
+            for target, value in zip(targets, (2, 3, 4, 5, 2, 2, 1, 1), strict=True)
             for at, samples in (("1m", [{"labels": "{}", "value": value}]), ("10m", []))
         ]
+        self.evaluate(series, queries)
+
+    def test_dashboard_lists_each_owner_and_node_in_maintenance_once(self):
+        samples = {
+            'flip_owner{job="j",instance="a",system="s",datum="d",member="b"}': "1",
+            'flip_owner{job="j",instance="b",system="s",datum="d",member="b"}': "0",
+            'flip_member_drained{job="j",instance="a",member="a"}': "0",
+            'flip_member_paused{job="j",instance="a",member="a"}': "0",
+            'flip_member_drained{job="j",instance="a",member="b"}': "0",
+            'flip_member_drained{job="j",instance="b",member="b"}': "1",
+            'flip_member_paused{job="j",instance="b",member="b"}': "1",
+        }
+        rows = (
+            {"labels": '{job="j",system="s",datum="d",member="b"}', "value": 0},
+            {"labels": '{job="j",member="b"}', "value": 3},
+        )
+        panels = json.loads((FOLDER / "grafana.json").read_text())["panels"]
+        targets = [panel["targets"][0] for panel in panels if panel["type"] == "table"]
+        queries = [
+            {"expr": target["expr"].replace("$job", ".+"), "eval_time": "1m", "exp_samples": [row]}
+            for target, row in zip(targets, rows, strict=True)
+        ]
+        series = [{"series": name, "values": value} for name, value in samples.items()]
+        self.evaluate(series, queries)
+
+    def test_every_critical_alarm_pages_once_within_a_minute(self):
+        codes = [code.value for code in AlarmCode if code.severity is Severity.CRITICAL]
+        series = []
+        for code in codes:
+            alarm = f'flip_alarm{{job="{code}",code="{code}",severity="critical"}}'
+            series.append({"series": alarm, "values": "1x2"})
+            series.append({"series": f'flip_verdict{{job="{code}"}}', "values": "2x2"})
+        query = {
+            "expr": 'count by (job) (ALERTS{alertstate="firing",severity="critical"})',
+            "eval_time": "1m",
+            "exp_samples": [{"labels": f'{{job="{code}"}}', "value": 1} for code in codes],
+        }
+        self.evaluate(series, [query], rule_files=[str(FOLDER / "flip.rules.yml")])
+
+    def evaluate(self, series, queries, **settings):
         file = Path(self.mktemp())
         test = {"interval": "1m", "input_series": series, "promql_expr_test": queries}
-        file.write_text(json.dumps({"tests": [test]}))
+        file.write_text(json.dumps({"tests": [test], **settings}))
         self.promtool(file)
