@@ -29,7 +29,6 @@ from flip.exclusive.lease_permit import LeasePermit
 from flip.exclusive.renewal_batches import Claims
 from flip.exclusive.transport import LeaseTransport
 from flip.guard.interface import ForcedRelease, Guard, ReleaseStage
-from flip.guard.running import PASSED
 from flip.journal.journal import EventDetails
 from flip.membership.roster import Change
 from flip.observers import call_each, isolated
@@ -315,8 +314,6 @@ class LeaseClient:
             was_serving = permit.is_serving(datum)
             permit.force(datum)
             if was_serving:
-                if step.details == PASSED and permit.recent_loss() is None:
-                    permit.note_loss(PASSED)
                 text = f"{system}: forcing the release of {datum}: {step.details}"
                 self._note("guarded", text, EventDetails(system, (datum,)))
         self._notify(system, (datum,))

@@ -183,7 +183,10 @@ class LeaseServer:
         last = self._mismatch_logged_at.get((sender, system))
         if last is None or now - last >= MISMATCH_LOG_INTERVAL:
             self._mismatch_logged_at[sender, system] = now
-            _log.error(
+            # Nodes differ for a moment during every change of the voters or the lease.
+            persists = last is not None and now - last < 2 * MISMATCH_LOG_INTERVAL
+            log = _log.error if persists else _log.info
+            log(
                 "{system}: {sender} {objection} than this node; its lease requests are ignored"
                 " until both nodes run the same configuration",
                 system=system,

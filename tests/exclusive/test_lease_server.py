@@ -179,7 +179,7 @@ class AnswerTests(LeaseServerTestCase):
             assert_that(logs, has_length(1))
             self.clock.advance(COMPLAINT_PAUSE)
             self.wire.deliver("flip1", request)
-        assert_that(logs, has_length(2))
+        assert_that([log["log_level"].name for log in logs], equal_to(["info", "error"]))
         assert_that(logs[0]["objection"], contains_string("voter list"))
         assert_that([self.wire.take_sent(), self.journal.grants()], equal_to([[], {}]))
 
