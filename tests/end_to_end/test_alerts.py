@@ -77,6 +77,14 @@ class AlertTests(DaemonTestCase):
         self.nodes.kill("flip")
         self.await_alerts(prometheus, "FlipClusterGone")
 
+    def test_service_that_fails_everywhere_fires_an_alert(self) -> None:
+        broken = self.nodes.root / "broken"
+        self.nodes.system["check"] = {"run": ["test", "!", "-e", str(broken)], "timeout": 5000}
+        prometheus = self.start_monitored(pending="1s")
+        broken.touch()
+        self.await_alerts(prometheus, "FlipServiceDown")
+        self.nodes.wait(lambda: not prometheus.query("flip_owner == 1"), 20, "no owner serves")
+
     def test_planned_operations_fire_no_alert(self) -> None:
         """The rules are unmodified. No step leaves an alert pending, except a stopped node."""
         prometheus = self.start_monitored()

@@ -120,6 +120,11 @@ class BrowserTests(DaemonTestCase):
         self.await_first_screen("CRITICAL", ["flip", f"{everything} (service fails)", "bad"])
         failing = [f"{datum} (service fails)" for datum in (*DATA, MARKUP)]
         self.await_page("CRITICAL", "service-down", flip=failing, flip1=[], flip2=[])
+        drawn = f"serviceFailures(0, Infinity).some(({{event}}) => {TIMELINE}.includes(event.text))"
+        self.nodes.wait(lambda: self.browser.value(drawn), 30, "the outage is drawn")
+        self.broken.unlink()
+        ended = "serviceFailures(0, Infinity).every((span) => span.to < Infinity)"
+        self.nodes.wait(lambda: self.browser.value(ended), 30, "the outage ends")
 
     def test_open_page_shows_a_pause_and_its_end(self):
         second, first = DATA

@@ -88,7 +88,7 @@ class OutageTests(SynchronousTestCase):
             assert_that(point.failing, empty())
 
     def test_timeline_and_picture_name_the_failing_service(self):
-        self.outcome("pause flip@4", "fail-check flip@5", check=CHECK)
+        self.outcome("fail-check flip@5", "fail-check flip1@5.9", check=CHECK)
         line = has_properties(begin=5, text=f"flip holds {ONE}, but its service fails")
         assert_that(timeline(self.recorded.recording), has_item(line))
         picture = draw(self.recorded.recording, self.recorded.answers)

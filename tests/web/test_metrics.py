@@ -15,7 +15,7 @@ from flip.monitoring import move_causes, moves
 from flip.monitoring.problems import find_problems, severity
 from flip.monitoring.status import status
 from flip.simulation.faults import read
-from tests.cluster.case import CHECK, ONE, TWO, ClusterTestCase, is_converged, larger
+from tests.cluster.case import ADDRESSES, CHECK, ONE, TWO, ClusterTestCase, is_converged, larger
 from tests.matchers import has_entries
 from tests.web.client import get
 from tests.web.sites import scrape, site_of
@@ -158,6 +158,11 @@ class ClusterStateTests(ClusterTestCase):
     def test_failing_service_is_critical_and_not_served(self) -> None:
         found = self.after(self.example_cluster(check=CHECK), "fail-check flip,flip1")
         assert_that(found, has_entries({"flip_verdict": 2, 'flip_service_down{system="ip"}': 2}))
+        assert_that(list(owners(found).values()), equal_to([0, 0]))
+
+    def test_vip_on_a_dead_link_is_held_but_not_served(self) -> None:
+        world = self.example_cluster(**ADDRESSES, alive="start", down="stop")
+        found = self.after(world, "link flip,flip1")
         assert_that(list(owners(found).values()), equal_to([0, 0]))
 
     def test_slow_drain_is_a_move_and_neither_served_nor_unserved(self) -> None:

@@ -18,7 +18,7 @@ from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import NOTABLE, Scene
 from flip.simulation.picture.svg import width_of
 from flip.simulation.report.answers import Ownership
-from flip.simulation.report.series import Interval, without
+from flip.simulation.report.series import Interval, common, without
 
 ROW = 19.0  # height of a row, in pixels
 BAR = 13.0  # height of an owner's bar; the leftover strip is drawn below it
@@ -91,13 +91,19 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     for gap in _gaps(point, plot.end):
         if gap.length >= NOTABLE:
             _label_gap(plot, gap, spans, y)
-    failing = (part for interval in point.failing for part in without(interval, point.gaps))
-    for interval in failing:  # a gap has its own label
+    for interval in _service_failures(point):
         for text in (f"service fails {_seconds(interval)}", _seconds(interval)):
             if _label(plot, interval, text, y, fill="#ffffff", halo=PROBLEM):
                 break
     for overlap in overlaps:
         _draw_overlap(plot, name, overlap, y)
+
+
+def _service_failures(point: Ownership) -> list[Interval]:
+    """Return the outages of a failing service, across handovers; a longer gap has its own label."""
+    gaps = [gap for gap in point.gaps if gap.length >= NOTABLE]
+    parts = (part for outage in point.unanswered for part in without(outage, gaps))
+    return [part for part in parts if common([part], point.failing)]
 
 
 def _draw_owners(

@@ -255,3 +255,14 @@ function gaps() {
     ...open.map((event) => ({ from: event.time - event.unserved, to: Infinity, event })),
   ];
 }
+
+// Return the spans in which this node had the alarm that a service works on no node.
+function serviceFailures(begin, now) {
+  return runs(begin, now).flatMap((run) => {
+    const changes = run.events.filter((event) => event.code === "service-down");
+    return changes.flatMap((event, index) => {
+      const next = changes.slice(index + 1).find((later) => later.subject === event.subject);
+      return event.kind === "alarm" ? [{ from: event.time, to: next?.time ?? run.to, event }] : [];
+    });
+  });
+}

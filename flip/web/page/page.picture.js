@@ -110,8 +110,8 @@ function drawMarks(plot, events) {
 }
 
 function drawGaps(plot, y) {
-  const spans = gaps().filter((span) => span.to >= plot.start);
-  plot.shapes.push(caption(plot, "no owner", y + 11));
+  const spans = [...gaps(), ...serviceFailures(plot.begin, plot.now)].filter((span) => span.to >= plot.start);
+  plot.shapes.push(caption(plot, "outage", y + 11));
   plot.shapes.push(bar(plot, { from: plot.begin, to: plot.now }, y, 14, "calm"));
   for (const span of unobserved(plot.begin, plot.now)) plot.shapes.push(bar(plot, span, y, 14, "vague"));
   for (const span of spans) {
