@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -12,6 +13,7 @@ from hamcrest import assert_that, has_item, has_property, less_than, matches_reg
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.device import device_path
+from flip.guard.link import PROGRAM
 from flip.guard.messages import (
     Arm,
     ArmFenced,
@@ -25,13 +27,17 @@ from flip.guard.messages import (
 )
 from flip.guard.notes import CRITICAL
 from flip.programs.call import Hook, HookCall
-from tests.guard.test_process import POINT, PROGRAM, now
 from tests.required import require
 from tests.waiting import LIMIT, wait_until
 from tests.watchdog.stand_in import StandIn
 
+POINT = ("db", "one")
 LEASE = 8.0  # seconds
 TIMEOUT = 2  # seconds, of the device
+
+
+def now():
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def call(event, program):
