@@ -162,11 +162,12 @@ class HealthChecks:
         return [(runner.check, runner.condition) for runner in self._checks.get(system, ())]
 
     def last_passes(self, system: str) -> list[float | None]:
-        """Return `HealthCheck.last_pass` of each check that excludes this node from a system."""
+        """Return `HealthCheck.last_pass` of each check that excludes this node, or is about to."""
         return [
             runner.last_pass
             for runner in self._checks.get(system, ())
-            if runner.condition.fit is False and runner.demotion is None
+            if runner.demotion is None
+            and (runner.condition.fit is False or runner.condition.failures)
         ]
 
     @property

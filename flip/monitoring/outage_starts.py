@@ -143,9 +143,9 @@ class OutageStarts:
             return None
         is_link = exclusion_cause(record, system) is ExclusionCause.LINK
         if change.member == self._membership.roster.me:
-            if passes := self._last_passes(system):
+            passes = self._last_passes(system)
+            if passes:
                 return earliest(*passes)
-            return self._seconds() if is_link else None
         is_delayed = any(check.fall_after for check in configured.checks)
         if is_link and not is_delayed and not self._is_old_news(change):
             return self._seconds()

@@ -14,8 +14,9 @@ handles their absence, the node must know the system and the member that it is a
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
+from flip.journal.journal import EventDetails
 from flip.membership.roster import State
 from flip.node import Node
 from flip.reconciler.resource_table import Holding
@@ -360,6 +361,10 @@ class Beliefs:
         if manual_failback and state is EligibilityState.RETURNED:
             return True
         return quarantined and state is EligibilityState.FAILING
+
+    def on_move(self, observer: Callable[[str, EventDetails], None]) -> None:
+        """Call `observer` with the kind and the details of each move event."""
+        self._parts.moves.observers.append(observer)
 
     def __str__(self) -> str:
         roster = self._parts.membership.roster

@@ -107,6 +107,16 @@ def changed(rng, config):
     return config
 
 
+def checked(config):
+    """Return the servers that have a health check."""
+    systems = config["cluster"]["system"]
+    return [
+        id
+        for id, one in config["servers"].items()
+        if any("check" in systems[name] for name in one["systems"])
+    ]
+
+
 def generate(seed):
     """Return a schedule, and whether nothing is wrong at its end."""
     rng = random.Random(seed)
@@ -122,6 +132,8 @@ def generate(seed):
     if not healthy and rng.random() < 0.15:
         gone = [one for one in faults if one.startswith("reboot") and "-" not in one]
         faults += [f"confirm-down {one.split()[1].partition('@')[0]}@{FAULTS + 20}" for one in gone]
+    if not healthy and rng.random() < 0.3:
+        faults += [f"fail-check {id}@{FAULTS + 18}" for id in checked(config) if rng.random() < 0.8]
     return Schedule(config, seed, STABLE, tuple(faults), files=files), healthy
 
 
@@ -151,7 +163,34 @@ class AliveResults(WorldObserver):
             change((machine.id, call.system, call.datum))
 
     def works(self, machine, point):
-        return machine.whole(point) and (machine.id, *point) not in self.failed
+        started = machine.whole(point) and (machine.id, *point) not in self.failed
+        return started and not service_fails(machine, point[0])
+
+
+def service_fails(machine, name):
+    system = machine.config.systems.get(name)
+    return bool(system and system.checks) and name in machine.check_faults.fails
+
+
+def misjudged_services(world, troubles):
+    """Yield each node that misses a service that fails on all of its owners, or invents one."""
+    for id, found in troubles.items():
+        systems = world[id].config.systems.values()
+        points = [(system.name, datum) for system in systems for datum in system.data]
+        dead = set()
+        suspect = set()
+        for point in points:
+            owners = [one for one in world.machines.values() if point in one.served]
+            failing = [service_fails(one, point[0]) for one in owners]
+            if owners and all(failing):
+                dead.add(point[0])
+            if not owners or any(failing) or not all(one.running for one in owners):
+                suspect.add(point[0])
+        if dead and not (found and found[0]["severity"] == "critical"):
+            yield f"{dead} works on no node, but {id} reports {found}"
+        alarmed = {one["subject"] for one in found if one["code"] == "service-down"}
+        if world[id].beliefs.has_quorum and alarmed - suspect:
+            yield f"{alarmed - suspect} works, but {id} reports {found}"
 
 
 def after_power_off(world, results, file, id):
@@ -176,6 +215,7 @@ def judge(seed):
         reporting_ok = [id for id, found in troubles.items() if not found]
         wrong = [f"nothing is wrong, but {id} reports {found}" for id, found in troubles.items()]
         wrong = wrong if healthy and len(reporting_ok) < len(nodes) else []
+        wrong += misjudged_services(world, troubles)
         if reporting_ok:
             broken = consequences(world, results, file_of(world[reporting_ok[0]], schedule))
             wrong += [f"{reporting_ok} report OK, but {text}" for text in broken]

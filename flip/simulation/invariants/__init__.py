@@ -34,6 +34,7 @@ from flip.simulation.invariants.holdings import LegalHoldings
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.outdated import OnlyUnchanged
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
+from flip.simulation.invariants.reports import OutagesReported
 from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.invariants.served import Served
 from flip.simulation.invariants.services import (
@@ -54,6 +55,7 @@ class Invariants:
         self.overlaps = Overlaps(world, truth)
         self.exclusive = Exclusive(world, truth)
         self.neighbours = Neighbours()
+        self.reports = OutagesReported(world, truth)
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
@@ -90,5 +92,6 @@ class Invariants:
             HealthyOwnerKept(world, truth),
             FollowsPrimary(world, truth),
             LegalHoldings(world, truth),
+            self.reports,
         ):
             world.observe(observer)

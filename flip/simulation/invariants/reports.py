@@ -1,0 +1,141 @@
+"""The invariant that compares the outages in move events with the true ones."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from functools import partial
+from typing import NamedTuple
+
+from flip.journal.journal import EventDetails
+from flip.membership.detector import rotation
+from flip.monitoring.move_messages import TAKEN
+from flip.programs.runner import HookCall
+from flip.simulation.health import true_health
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import DRIFT, GroundTruth
+from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
+from flip.simulation.world import World
+from flip.wire.eligibility import EligibilityState
+
+RECENT = 10.0  # seconds after an outage within which an event can be about it
+
+
+class _Outage(NamedTuple):
+    source: str
+    target: str
+    start: float
+    end: float
+
+
+class OutagesReported(Invariant):
+    """No `taken` event gives a figure below the true outage; it may give none.
+
+    The true outage begins when the last owner starts `down`, loses power, or lets an address
+    expire. If that node has found itself unhealthy, it begins when the check or the link really
+    failed. It ends when the next owner's `alive` has succeeded.
+
+    A figure may fall short by the time that news takes: one rotation of probes and their timeout.
+    No bound holds if packets were lost or late during the outage.
+
+    :ivar compared: the number of figures that were compared so far.
+    """
+
+    def __init__(self, world: World, truth: GroundTruth) -> None:
+        super().__init__(world, truth)
+        self.compared = 0
+        self._runs: dict[Machine, object] = {}  # the node whose events are observed
+        self._owners = defaultdict[Point, dict[str, float]](dict)  # each with its start
+        self._vacant: dict[Point, tuple[str, float]] = {}  # the last owner, and the outage's start
+        self._last_left: dict[Point, float] = {}  # when any owner last stopped
+        self._outages = defaultdict[Point, list[_Outage]](list)
+        self._unhealthy_since: dict[tuple[str, str], float] = {}  # by machine and system
+        self._faults_changed = False
+        self._last_lossy = -math.inf
+
+    def process_changed(self, machine: Machine) -> None:
+        """Observe the events of a new run."""
+        if machine.node is not None and self._runs.get(machine) is not machine.node:
+            self._runs[machine] = machine.node
+            machine.beliefs.on_move(partial(self._compare, machine))
+
+    def fault(self, text: str, began: bool) -> None:
+        """Read the true health again after this step."""
+        self._faults_changed = True
+        if self.truth.lossy:
+            self._last_lossy = self.truth.arrived
+
+    def stepped(self, now: float) -> None:
+        """Record since when each machine is truly unhealthy."""
+        if not self._faults_changed:
+            return
+        self._faults_changed = False
+        self._unhealthy_since = {
+            (machine.id, system): self._unhealthy_since.get((machine.id, system), now)
+            for machine in self.world.machines.values()
+            for system in machine.config.me.systems
+            if true_health(machine, system)[0].unhealthy
+        }
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Count a release as an outage from its start."""
+        if call.event == "down":
+            self._stopped(machine, (call.system, call.datum))
+
+    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+        """Count what a machine loses while its node cannot act."""
+        if not serves and not machine.running:
+            self._stopped(machine, point)
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """End an outage."""
+        if call.event != "alive" or not good:
+            return
+        point = call.system, call.datum
+        now = self.world.now
+        self._owners[point].setdefault(machine.id, now)
+        if point in self._vacant:
+            source, start = self._vacant.pop(point)
+            self._outages[point].append(_Outage(source, machine.id, start, now))
+
+    def _stopped(self, machine: Machine, point: Point) -> None:
+        acquired = self._owners[point].pop(machine.id, None)
+        if acquired is None:
+            return
+        system, _ = point
+        start = self.world.now
+        if machine.eligibility_state(system) is EligibilityState.UNFIT:
+            failed = self._unhealthy_since.get((machine.id, system), start)
+            start = max(failed, acquired, self._last_left.get(point, -math.inf))
+        self._last_left[point] = self.world.now
+        if not self._owners[point]:
+            self._vacant[point] = machine.id, start
+
+    def _compare(self, machine: Machine, kind: str, about: EventDetails) -> None:
+        if kind != TAKEN or about.unserved is None or self.truth.lossy:
+            return
+        slowest = self.truth.configs.slowest
+        tolerance = rotation(slowest) + slowest.ping_timeout
+        for datum in about.data:
+            outage = self._described(about, datum)
+            if outage is None or outage.start <= self._last_lossy:
+                continue
+            self.compared += 1
+            seconds = outage.end - outage.start
+            if about.unserved + tolerance < seconds * (1 - DRIFT):
+                raise self.violated(
+                    f"{machine.id} reports up to {about.unserved:.1f} s without {datum}"
+                    f" ({about.reason}), but the outage from {outage.source} to {outage.target}"
+                    f" lasted {seconds:.1f} s"
+                )
+
+    def _described(self, about: EventDetails, datum: str) -> _Outage | None:
+        """Return the shortest recent outage that an event can be about."""
+        matching = (
+            outage
+            for outage in self._outages.get((about.system or "", datum), ())
+            if (outage.source, outage.target) == (about.source, about.target)
+            and outage.end > self.world.now - RECENT
+        )
+        return min(matching, key=lambda outage: outage.end - outage.start, default=None)
