@@ -69,7 +69,7 @@ def _quorum_remedy(config: Config) -> str:
     return "Add an arbiter"
 
 
-class Outlook:
+class ClusterOutlook:
     """The cluster as it is, or as it would be without the host `lost`.
 
     Only direct links count, because lease requests and the initial sync take no detour.

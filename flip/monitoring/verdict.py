@@ -3,7 +3,7 @@
 Is it served? By exactly one node, or by all that should in a replicated system? Would it still be
 served after the loss of any one host? The placement and the quorum rules are those of the nodes.
 
-`_service` answers the first two, and `Outlook.obstacle` the third. A *gap* is a data point that no
+`_service` answers the first two, and `ClusterOutlook.obstacle` the third. A *gap* is a data point that no
 host serves: it is *moving* during a planned handover that is on schedule, and otherwise *unserved*.
 A gap begins with the release. A *failing* data point has an owner whose health check fails.
 The *defects* of a host are the faults that it reports and that its claims do not show
@@ -23,7 +23,7 @@ from flip.config import Config, System
 from flip.config.build import Layout
 from flip.log import few
 from flip.monitoring.outlook import ADD_VOTE as ADD_VOTE
-from flip.monitoring.outlook import NAMED, Outlook, data_in, exclusion_of
+from flip.monitoring.outlook import NAMED, ClusterOutlook, data_in, exclusion_of
 from flip.monitoring.outlook import ServerView as ServerView
 from flip.monitoring.status_types import DataStatus
 from flip.wire import impairments
@@ -97,7 +97,7 @@ def verdict(
     order = sorted(running, key=lambda id: not any(hosts[id].claims.values()))
     if redundant:
         for lost in order:
-            after = Outlook(config, configured, hosts, lost, ignore_outdated=activating)
+            after = ClusterOutlook(config, configured, hosts, lost, ignore_outdated=activating)
             for system in redundant:
                 if (risk := after.obstacle(system)) is not None:
                     risks.setdefault((risk.code, risk.subject), risk)
@@ -113,7 +113,7 @@ def service(
 ) -> dict[str, DataStatus]:
     """Answer only the first two questions of `verdict`, which costs much less."""
     # An outdated configuration (R7) counts only as a risk, not against the present service.
-    current = Outlook(config, configured, hosts, ignore_outdated=True)
+    current = ClusterOutlook(config, configured, hosts, ignore_outdated=True)
     return {
         name: _service(current, system, transitions.get(name, Transitions()))
         for name, system in {**configured.systems, **config.systems}.items()
@@ -204,7 +204,7 @@ def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
     return Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, owner, action=action)
 
 
-def _service(cluster: Outlook, system: System, transitions: Transitions) -> DataStatus:
+def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) -> DataStatus:
     """Return which data points of a system lack an owner or a replica, or have two owners."""
     transitions = _unless_failed(cluster, system, transitions)
     stuck = _possibly_kept(cluster, system, transitions)
@@ -244,7 +244,9 @@ def _service(cluster: Outlook, system: System, transitions: Transitions) -> Data
     }
 
 
-def _possibly_kept(cluster: Outlook, system: System, transitions: Transitions) -> dict[str, str]:
+def _possibly_kept(
+    cluster: ClusterOutlook, system: System, transitions: Transitions
+) -> dict[str, str]:
     """Return the owner of each data point whose release has failed or is late, and may serve on."""
     kept = {}
     for datum, owner in transitions.releasing.items():
@@ -255,7 +257,7 @@ def _possibly_kept(cluster: Outlook, system: System, transitions: Transitions) -
 
 
 def _failing(
-    cluster: Outlook, system: System, served: Mapping[str, set[str]]
+    cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]]
 ) -> dict[str, list[str]]:
     """Return, by owner, the data points that only nodes with a failing health check hold."""
     broken = [id for id in served if has_failing_check(cluster.hosts[id].record, system.name)]
@@ -269,7 +271,7 @@ def _failing(
 
 
 def _incomplete(
-    cluster: Outlook,
+    cluster: ClusterOutlook,
     system: System,
     transitions: Transitions,
     replicas: list[str],
@@ -296,7 +298,7 @@ def _hindered(
     return {id: [datum for datum in gaps if datum in held[id]] for id in nodes if held[id]}
 
 
-def _blocked(cluster: Outlook, system: System, served: set[str]) -> dict[str, list[str]]:
+def _blocked(cluster: ClusterOutlook, system: System, served: set[str]) -> dict[str, list[str]]:
     """Return, by node, the unserved data points that an address conflict keeps from it."""
     return {
         id: blocked
@@ -306,7 +308,7 @@ def _blocked(cluster: Outlook, system: System, served: set[str]) -> dict[str, li
 
 
 def _starting_by_node(
-    cluster: Outlook, system: System, unserved: list[str]
+    cluster: ClusterOutlook, system: System, unserved: list[str]
 ) -> dict[str, list[str]]:
     return {
         id: starting
@@ -324,7 +326,9 @@ def _starting(host: ServerView, system: System, data: list[str]) -> list[str]:
     return [datum for datum in data if claims.get(datum) is Phase.TAKING or datum in lost]
 
 
-def _unless_failed(cluster: Outlook, system: System, transitions: Transitions) -> Transitions:
+def _unless_failed(
+    cluster: ClusterOutlook, system: System, transitions: Transitions
+) -> Transitions:
     """Return the transitions without those in which a hook has already failed."""
     failing = {
         (id, datum)
@@ -356,7 +360,7 @@ def has_parts(system: System, datum: str) -> bool:
 
 
 def _twice(
-    cluster: Outlook, system: System, transitions: Transitions
+    cluster: ClusterOutlook, system: System, transitions: Transitions
 ) -> tuple[list[str], dict[str, list[str]]]:
     """Return the data points that several hosts hold, or have failed to clean up in time.
 
@@ -387,7 +391,7 @@ def _twice(
 
 
 def _claimed_copies(
-    cluster: Outlook, system: System, transitions: Transitions
+    cluster: ClusterOutlook, system: System, transitions: Transitions
 ) -> tuple[Counter[str], dict[str, list[str]]]:
     """Return, by data point, the number of holders and the nodes that have yet to release it."""
     holders: Counter[str] = Counter()
@@ -410,7 +414,7 @@ def _claimed_copies(
 
 
 def _moving(
-    cluster: Outlook, system: System, gaps: list[str], transitions: Transitions
+    cluster: ClusterOutlook, system: System, gaps: list[str], transitions: Transitions
 ) -> set[str]:
     """Return the data points without an owner whose handover can be expected to complete."""
     planned = transitions.moving.keys() & gaps
