@@ -29,6 +29,7 @@ from zope.interface import implementer
 
 import flip
 from flip.checks.authorities import Authorities
+from flip.checks.headers import ShortHeadersEndpoint
 from flip.checks.tcp import check_error, described, endpoint, quiet, within
 from flip.config import Check
 from flip.config.redaction import redact_urls
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
     from flip.checks.tls import TlsClient
 
 LONGEST_BODY = 65536  # bytes of the body that are read so that the connection closes cleanly
-LONGEST_HEADER = 128 * 1024  # bytes in one line; Twisted allows 16 KiB
 LIFETIME = 2  # maximum connection lifetime, in multiples of the check's timeout
 
 
@@ -128,8 +128,6 @@ def _reason(failure: Failure, tls: TlsClient | None) -> str:
     tls_reason = None if tls is None else tls.explain(failure)
     if tls_reason:
         return tls_reason
-    if failure.check(CheckFailed):
-        return described(failure)
     if failure.check(ConnectionClosed, CancelledError, OSError):
         return failure.getErrorMessage().rstrip(".")
     # The parser's errors have no public class, and quote the response, which may echo the URL.
@@ -149,39 +147,7 @@ class _Endpoints:
         unlimited = endpoint(self._reactor, uri.host.decode("ascii").strip("[]"), uri.port)
         target = _TimeLimitedEndpoint(self._reactor, unlimited, self._longest)
         secured = target if self._tls is None else wrapClientTLS(self._tls, target)
-        return _LongHeaderEndpoint(secured)
-
-
-@implementer(IStreamClientEndpoint)
-class _LongHeaderEndpoint:
-    """An endpoint whose HTTP client accepts lines of `LONGEST_HEADER`, and reports longer ones.
-
-    At its own limit, Twisted closes the connection as if the server had done so.
-    """
-
-    def __init__(self, target: IStreamClientEndpoint) -> None:
-        self._target = target
-
-    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
-        """Connect, and adjust the parser of the response."""
-        return self._target.connect(protocolFactory).addCallback(self._adjust)
-
-    def _adjust(self, protocol: Any) -> IProtocol:
-        def request(message: object) -> object:
-            del protocol.request  # uncovers the class's method, which creates the parser
-            response = protocol.request(message)
-            parser = getattr(protocol, "_parser", None)  # Twisted has no public name for it
-            if parser is not None:
-                parser.MAX_LENGTH = LONGEST_HEADER
-                parser.lineLengthExceeded = _refuse_line
-            return response
-
-        protocol.request = request
-        return cast(IProtocol, protocol)
-
-
-def _refuse_line(line: bytes) -> None:
-    raise CheckFailed(f"the response has a header line of more than {LONGEST_HEADER // 1024} KiB")
+        return ShortHeadersEndpoint(secured)
 
 
 @implementer(IStreamClientEndpoint)

@@ -239,14 +239,14 @@ class HttpTests(ProbeCase):
             self.reactor.advance(0)
             assert_that(self.reason(result), contains_string("no response within 0.5 s"))
 
-    def test_long_header_passes_up_to_a_limit_that_the_failure_names(self) -> None:
-        results = []
-        for size in (20_000, 200_000):
-            results.append(self.run_probe())
+    def test_long_header_passes_in_one_piece_or_in_many(self) -> None:
+        response = b"HTTP/1.1 200 OK\r\nA: " + b"x" * 200_000 + b"\r\n\r\n"
+        for size in (len(response), 1000):
+            result = self.run_probe()
             self.connect()
-            self.protocol.dataReceived(b"HTTP/1.1 200 OK\r\nA: " + b"x" * size + b"\r\n\r\n")
-        self.successResultOf(results[0])
-        assert_that(self.reason(results[1]), contains_string("header line of more than 128 KiB"))
+            for start in range(0, len(response), size):
+                self.protocol.dataReceived(response[start : start + size])
+            self.successResultOf(result)
 
     def test_non_http_response_fails(self) -> None:
         result = self.run_probe()
