@@ -27,7 +27,7 @@ HEAD = """\
 
 One JSON file, usually `/etc/flip/flip.json`, describes the whole cluster, and all nodes can use the
 same one. It can have comments (`//`, `#`, `/* */`) and trailing commas, in UTF-8 or UTF-16, up to
-64 MiB and 64 levels of nesting.
+64 MiB, 2,000,000 lists and objects, and 64 levels of nesting.
 
 The file lists *servers*, each of which runs one flip *node*, and *systems*. A system is roughly a
 `vrrp_instance`: a set of *data points*, such as VIPs, with rules for which node *owns* each of

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.parsing.document import MAX_SIZE, UnparsableDocument, parse, read
+from flip.config.parsing.document import MAX_CONTAINERS, MAX_SIZE, UnparsableDocument, parse, read
 from tests.config.case import problem_in
 from tests.config.strategies import anything
 from tests.samples import examples
@@ -70,6 +70,11 @@ class ReadTests(SynchronousTestCase):
         with open(path, "wb") as file:
             file.truncate(MAX_SIZE + 2)
         assert_that(self.problem(path), equal_to(expected))
+
+    def test_file_with_millions_of_lists_is_rejected(self) -> None:
+        path = self.mktemp()
+        Path(path).write_text("[" + "[]," * MAX_CONTAINERS + "0]")
+        self.assertIn("2,000,000 lists and objects", self.problem(path))
 
     def test_document_includes_the_file_mode(self) -> None:
         path = Path(self.mktemp())

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from flip.config.values import Problem
 
 MAX_SIZE = 64 * 1024 * 1024  # bytes
+MAX_CONTAINERS = 2_000_000  # lists and objects, each of which needs far more memory than its text
 MAX_DEPTH = 64  # nesting levels of lists and objects
 _MAX_DIGITS = 400  # of an integer; more than the largest float has
 TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep"
@@ -62,6 +63,8 @@ def read(path: str | int) -> Document:
         _fail(f"cannot be read: {_reason(error)}")
     if len(content) > MAX_SIZE:
         _fail(f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?")
+    if content.count(b"[") + content.count(b"{") > MAX_CONTAINERS:
+        _fail(f"has more than {MAX_CONTAINERS:,} lists and objects; is this the right file?")
     parsed = None
     with suppress(MemoryError):  # leaving the block frees the partial result
         parsed = parse(content)
