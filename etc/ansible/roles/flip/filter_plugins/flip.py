@@ -40,6 +40,7 @@ def obstacles(now: Status, before: Status, stage: str, ignored: Collection[str])
     if not now:
         return ["the node does not answer; see its journal"]
     known = {(one["code"], one["subject"]) for one in before.get("troubles", ())}
+    known |= {("service-down", name) for name in _unhealthy_systems(before)}
     excused = {*ignored, *CIRCUMSTANCES}
     if stage != "final":
         excused |= _premature(now, before)
@@ -78,6 +79,16 @@ def differences(review: Status) -> list[str]:
     if review.get("outcome") != "not asked":
         return []
     return [*review["changes"]] or ["a setting is written differently"]
+
+
+def _unhealthy_systems(status: Status) -> set[str]:
+    """Return the systems with an unhealthy owner, for which an older node raises no alarm."""
+    return {
+        name
+        for member in status.get("members", {}).values()
+        for name, system in member["systems"].items()
+        if system["held"] and system["standing"] == "unfit"
+    }
 
 
 def _premature(now: Status, before: Status) -> set[str]:
