@@ -3,9 +3,9 @@
 Is it served? By exactly one node, or by all that should in a replicated system? Would it still be
 served after the loss of any one host? The placement and the quorum rules are those of the nodes.
 
-`_service` answers the first two, and `ClusterOutlook.obstacle` the third. A *gap* is a data point that no
-host serves: it is *moving* during a planned handover that is on schedule, and otherwise *unserved*.
-A gap begins with the release. A *failing* data point has an owner whose health check fails.
+`service` answers the first two, and `ClusterOutlook.obstacle` the third. A *gap* is a data point
+that no host serves, from the start of its release: it is *moving* during a planned handover that is
+on schedule, and otherwise *unserved*. A *failing* data point has an owner whose health check fails.
 The *defects* of a host are the faults that it reports and that its claims do not show
 (`flip.wire.impairments.Defects`).
 """

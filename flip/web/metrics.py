@@ -28,7 +28,8 @@ from flip.monitoring.events import EventSubscriber
 from flip.monitoring.handovers import PLANNED
 from flip.monitoring.move_messages import UNSERVED, is_takeover
 from flip.monitoring.parts import NodeParts, RunningNode
-from flip.monitoring.status_types import DataStatus, MemberStatus, NodeStatus
+from flip.monitoring.problems import failing_data
+from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.owner_metrics import owner_metrics
 from flip.web.response import Response
 from flip.wire.eligibility import ExclusionCause
@@ -281,7 +282,7 @@ def _system_metrics(status: NodeStatus) -> Iterator[Any]:
         (
             "flip_service_down",
             "Data points that have an owner, but whose service works on no node.",
-            {system: _failing_count(fields) for system, fields in cluster},
+            {system: len(failing_data(fields)) for system, fields in cluster},
         ),
         (
             "flip_moving",
@@ -303,11 +304,6 @@ def _system_metrics(status: NodeStatus) -> Iterator[Any]:
         for system, count in values.items():
             family.add_metric([system], count)
         yield family
-
-
-def _failing_count(system: DataStatus) -> int:
-    """Return the number of failing data points; each counts once, even with several replicas."""
-    return len({datum for data in system.get("failing", {}).values() for datum in data})
 
 
 def _check_metric(status: NodeStatus) -> Any:

@@ -184,7 +184,11 @@ def misjudged_services(world, troubles):
             failing = [service_fails(one, point[0]) for one in owners]
             if owners and all(failing):
                 dead.add(point[0])
-            if not owners or any(failing) or not all(one.running for one in owners):
+            if (
+                not owners
+                or any(failing)
+                or not all(one.running and one.whole(point) for one in owners)
+            ):
                 suspect.add(point[0])
         if dead and not (found and found[0]["severity"] == "critical"):
             yield f"{dead} works on no node, but {id} reports {found}"

@@ -85,6 +85,11 @@ class SeverityTests(OutageCase):
             (event,) = self.events(id, "alarm", "service-down")
             assert_that(event.about.severity, equal_to("critical"))
 
+    def test_vip_without_a_link_on_any_node_gets_a_critical_event(self):
+        self.start(described(**ADDRESSES))
+        self.play("link n0,n1/eth0", seconds=8)
+        assert_that(self.events("n2", "alarm", "service-down"), not_(empty()))
+
     def test_outage_comes_before_a_different_critical_alarm(self):
         self.start(described(check=CHECK))
         self.play("kill n0", "fail-check n1", "fail-hook n0/down", seconds=8)

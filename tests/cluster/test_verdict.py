@@ -192,7 +192,7 @@ class ServiceTests(VerdictCase):
         world = self.healthy(description)
         self.inject(world, "link flip,flip1")
         world.run(5)
-        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
+        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved", "service-down"}))
 
     def test_replica_that_fails_to_start_is_reported_missing(self):
         world = self.healthy(system(type="replicate"))

@@ -56,6 +56,7 @@ EXPECTED = {
     "BARRED": (18, "EXCLUDED", "role", "the role check passes, but a different node is primary"),
     "UNITS": (19, "EXCLUDED", "unfit", "a unit is missing or not permitted"),
     "NO_ANSWER": (20, "UNKNOWN", "role", "the role check gets no answer"),
+    "UNPROVEN": (21, "UNFIT", "check", "the health check does not count as passing yet"),
 }
 
 
