@@ -24,7 +24,7 @@ from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.lease_status import why_kept
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED, describe_drained
-from flip.monitoring.status import availability, pause_caveat, server_view
+from flip.monitoring.status import data_status, pause_caveat, server_view
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause, is_drained
 from flip.wire.impairments import Point
@@ -78,11 +78,20 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
         )
     if awaited := next(_awaited(node, names, handover), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
+    return DrainProgress("served", _describe_result(node, names))
+
+
+def _describe_result(node: NodeParts, names: Sequence[str]) -> str:
+    """Describe a complete drain, without saying that a service works if it may not."""
+    systems = few(names, NAMED)
+    data = data_status(node)
+    if failing := [name for name in names if data[name].get("failing")]:
+        return f"other nodes hold {systems}, but the health check of {few(failing, NAMED)} fails"
+    roster = node.membership.roster
     owners = (
         id for id in roster.others if any(map(server_view(node, roster[id]).claims.get, names))
     )
-    caveat = pause_caveat(node, owners)
-    return DrainProgress("served", f"other nodes serve {few(names, NAMED)}{caveat}")
+    return f"other nodes serve {systems}{pause_caveat(node, owners)}"
 
 
 def _claimed(node: NodeParts, only: Sequence[str] | None) -> list[Point]:
@@ -260,7 +269,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
             yield f"a successful retry ({alarm.message})"
     for programs in (node.state_hooks, *node.notifiers):
         yield from programs.pending_in(names)
-    verdict = availability(node).verdict.data
+    verdict = data_status(node)
     for name in names:
         if name not in verdict:
             yield "this node to be a member of the cluster"

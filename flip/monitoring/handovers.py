@@ -41,7 +41,7 @@ class OwnerLoss:
     :ivar taken: the new owner and the time, if its claim arrived before the owner's release did.
     :ivar reported: whether the `unserved` event has been recorded.
     :ivar released: whether this node was the owner and has recorded the `released` event.
-    :ivar began: when the owner started the release, if this node saw that.
+    :ivar began: when the owner started the release or lost them, if this node saw that.
     :ivar outage_start: the earliest time at which clients may have lost them; None if unknown.
     """
 
@@ -57,9 +57,7 @@ class OwnerLoss:
     @property
     def noticed(self) -> float | None:
         """Since when this node knows that the owner does not serve them; None if it does not."""
-        if self.began > _NEVER:
-            return self.began
-        return None if self.since == STILL_HELD else self.since
+        return self.began if self.began > _NEVER else None
 
 
 class HandoversMemory(Memory, frozen=True):

@@ -35,7 +35,6 @@ The *phase* of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands
 
 from __future__ import annotations
 
-import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
@@ -72,6 +71,7 @@ from flip.wire.messages import Status
 GATHER = 1.0  # seconds to wait for similar moves, in total
 PAUSE = 0.1  # seconds between two checks for similar moves
 LATE = 5.0  # seconds without service before an `unserved` event
+REBALANCING = frozenset({"back", "division", "fit", "undrained"})  # reasons for a move
 
 T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
@@ -377,8 +377,8 @@ class MoveTracker:
         cause = loss.cause if loss is not None and loss.owner == member else None
         if cause is None or not change.state.present:
             cause = self._causes.of_loss(change, system)
-        # What is known about the release, if this node saw it begin.
-        release = loss if loss and loss.owner == member and loss.began > -math.inf else None
+        saw_it_begin = loss is not None and loss.noticed is not None
+        release = loss if saw_it_begin and _is_releasing(member, loss) else None
         start = release.outage_start if release else self._starts.of(change, system, data)
         data = self._end_final_releases(member, system, data, cause)
         if loss is not None and loss.taken is not None:  # the acquisition has arrived first
@@ -395,7 +395,8 @@ class MoveTracker:
                 missing = self._membership.quorum_tracker.unreachable()
                 cause = self._causes.of_lone_release(change, system, cause, missing)
                 self._note(RELEASED, system, data, cause, source=member, target=None)
-            known = release or OwnerLoss(member, cause, outage_start=start)
+            began = self._clock.seconds() if since is None else since
+            known = release or OwnerLoss(member, cause, began=began, outage_start=start)
             self._store_loss(system, data, replace(known, cause=cause, since=since, released=alone))
             self._timers.ensure(LATE, self._report_unserved)
             self._attribute_yielded(system, data)
@@ -537,7 +538,9 @@ class MoveTracker:
         :param target: the new owner, or the one that remains after a split brain.
         :param unserved: the seconds without service, if known.
         """
-        if kind == TAKEN and cause is RECOMPUTED:
+        if source == target and cause is not None and cause.reason in REBALANCING:
+            cause = RECOMPUTED  # that would have led to a different owner
+        elif kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
         key = _Key(kind, system, source, target, cause or RECOMPUTED)

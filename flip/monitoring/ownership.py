@@ -10,7 +10,8 @@ from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.status import why_waiting
+from flip.monitoring.problems import failing_data
+from flip.monitoring.status import data_status, why_waiting
 from flip.monitoring.status_types import ArrivalFields, OwnershipFields, WhereAnswer
 from flip.wire.claims import Phase
 
@@ -51,6 +52,7 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
                 ],
             }
         )
+    _mark_broken(node, points)
     if len(points) == 1:
         _add_details(node, config.systems[points[0]["system"]], points[0])
     is_server_or_system = name in config.servers or name in config.systems
@@ -60,6 +62,19 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
         "more": more,
         "known": is_server_or_system,
     }
+
+
+def _mark_broken(node: NodeParts, points: list[OwnershipFields]) -> None:
+    """Add the reachable owners of the data points that the verdict counts as an outage."""
+    outages = {
+        name: {*system["unserved"], *failing_data(system)}
+        for name, system in data_status(node).items()
+    }
+    for point in points:
+        point["broken"] = []
+        if point["datum"] in outages.get(point["system"], ()):
+            holders = (id for id, phase in point["servers"].items() if phase == "held")
+            point["broken"] = [id for id in holders if id not in point["unreached"]]
 
 
 def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:

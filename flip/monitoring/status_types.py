@@ -285,6 +285,7 @@ class OwnershipFields(TypedDict):
     datum: str  # the data point's ID
     servers: dict[str, str]  # claim phase by node ID
     unreached: list[str]  # those of `servers` that this node cannot reach
+    broken: NotRequired[list[str]]  # those of `servers` that hold it, while it works on no node
     # The remaining fields are present only if the query matches a single data point.
     since: NotRequired[ArrivalFields | None]  # None without an owner or a recent event
     next: NotRequired[str | None]  # the next owner, should the current one fail

@@ -17,7 +17,9 @@ from hamcrest import (
 )
 from twisted.logger import LogLevel, capturedLogs
 
+from flip.monitoring.drain_progress import drain_progress
 from flip.monitoring.outage_starts import OutageStarts
+from flip.monitoring.ownership import where
 from flip.monitoring.problems import headline
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
@@ -89,6 +91,20 @@ class SeverityTests(OutageCase):
         self.start(described(**ADDRESSES))
         self.play("link n0,n1/eth0", seconds=8)
         assert_that(self.events("n2", "alarm", "service-down"), not_(empty()))
+
+    def test_neither_the_owner_query_nor_a_drain_calls_a_dead_service_served(self):
+        self.start(described(check=CHECK))
+        self.play("fail-check n1", "drain n1", seconds=5)
+        self.play("fail-check n0", seconds=5)
+        standby = self.world["n1"].running_node.parts
+        assert_that(where(standby, ONE)["points"], contains_exactly(has_entries(broken=["n0"])))
+        assert_that(drain_progress(standby, None, 10).text, contains_string("check of ip fails"))
+
+    def test_outage_after_an_undetected_crash_gets_its_event(self):
+        self.start(described(hook_timeout=30000))
+        self.slow_hooks("n0", 20)
+        self.play("restart n0", seconds=12)
+        assert_that(self.events("n2", "unserved"), not_(empty()))
 
     def test_outage_comes_before_a_different_critical_alarm(self):
         self.start(described(check=CHECK))
@@ -260,6 +276,11 @@ class FigureTests(OutageCase):
         self.play("link a,b/eth0", lasting=7.4, seconds=25)
         figures = self.figures("a") + self.figures("b")
         assert_that([one for one in figures if one is not None and one < 7.4], empty())
+
+    def test_peer_calls_the_cause_of_a_lost_lease_unknown(self):
+        self.start(described(exclusive=True))
+        self.play("step n0:+100s", seconds=10)
+        assert_that(self.events("n1", "taken")[0].text, contains_string("cause is unknown"))
 
     def test_crash_during_a_release_is_not_blamed_on_failback(self):
         self.start(described(hook_timeout=30000, on_isolation="release", failback="manual"))

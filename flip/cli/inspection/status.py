@@ -606,8 +606,10 @@ def _servers(point: Point) -> Cell:
         notes = [] if phase == "held" else [phase]
         if id in point["unreached"]:
             notes.append("UNREACHABLE")
+        if id in point.get("broken", ()):
+            notes.append("NOT WORKING")
         owners.append(f"{id} ({', '.join(notes)})" if notes else id)
-    return Cell(", ".join(owners), "red" if point["unreached"] else "green")
+    return Cell(", ".join(owners), "red" if point["unreached"] or point.get("broken") else "green")
 
 
 def _show_points(points: list[Point], more: int, page: Page) -> None:
