@@ -55,6 +55,11 @@ class OwnerLoss:
     outage_start: float | None = None
 
     @property
+    def release_time(self) -> float:
+        """The seconds that a release has taken, once it has ended; 0 if that is unknown."""
+        return 0.0 if self.since is None or self.noticed is None else self.since - self.began
+
+    @property
     def noticed(self) -> float | None:
         """Since when this node knows that the owner does not serve them; None if it does not."""
         return self.began if self.began > _NEVER else None

@@ -43,6 +43,8 @@ class MembershipLogger:
         waiting = (
             f"waiting for quorum ({portion(active.quorum, total, 'node')}, including this one)"
         )
+        if active.witness_counts:
+            waiting += ", or half of the nodes and the witness"
         self.note("started", f"{active.id} started (incarnation {incarnation}); {waiting}")
         self._report_unreleased()
 

@@ -46,7 +46,7 @@ class Cause(NamedTuple):
     text: str
 
 
-VACANT = Cause("vacant", "no previous owner")
+VACANT = Cause("vacant", "no previous owner seen since this node started")
 RECOMPUTED = Cause("division", "the cause is unknown to this node")
 ISOLATED = Cause("isolated", "this node lost quorum")
 LAPSED = "lapsed"  # the reason for a lease that this node has lost

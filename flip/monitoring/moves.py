@@ -97,6 +97,7 @@ class _Move:
 
     data: list[str] = field(default_factory=list)
     unserved: float | None = None
+    release: float = 0.0  # the longest, in seconds
 
 
 class MoveTracker:
@@ -353,9 +354,10 @@ class MoveTracker:
         elif loss is not None:
             self._forget(system, data)
             unserved = None if loss.outage_start is None else now - loss.outage_start
-            self._note(
+            move = self._note(
                 TAKEN, system, data, loss.cause, source=loss.owner, target=member, unserved=unserved
             )
+            move.release = max(move.release, loss.release_time)
         else:
             for owner, part in _grouped(data, self._owners(system, data, member)):
                 if owner is not None:
@@ -531,7 +533,7 @@ class MoveTracker:
         source: str | None,
         target: str | None,
         unserved: float | None = None,
-    ) -> None:
+    ) -> _Move:
         """Add data points to the pending event with the same kind, source, target and cause.
 
         :param source: the previous owner, if there was one.
@@ -550,6 +552,7 @@ class MoveTracker:
             move.unserved = None
         else:
             move.unserved = max(unserved, move.unserved)
+        return move
 
     def _flush_soon(self) -> None:
         """Record the pending events now, unless similar moves are expected shortly."""
@@ -600,7 +603,7 @@ class MoveTracker:
             )
             if kind == UNSERVED and system in service():
                 cause = cause._replace(text=with_shortages(cause.text, service()[system]))
-            self._record(kind, about, cause)
+            self._record(kind, about, cause, move.release)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
         """Return the resources that data points name, with each group replaced by its members."""
@@ -613,12 +616,14 @@ class MoveTracker:
             members += point.members if point is not None else (datum,)
         return tuple(members)
 
-    def _record(self, kind: str, about: EventDetails, cause: Cause) -> None:
+    def _record(self, kind: str, about: EventDetails, cause: Cause, release: float = 0.0) -> None:
         # An event lists the members only if they differ from the data points.
         members = () if about.members == about.data else about.members
         about = structs.replace(about, reason=cause.reason, members=members)
         system = self._config.current.systems.get(about.system or "")
         text = message(kind, about, cause.text, verifies=bool(system and system.confirms_starts))
+        if release >= LATE:
+            text += f"; the release took {release:.0f} s"
         level = log_level(kind, about, is_demotion=self._causes.is_demotion(cause))
         _log.emit(level, "{text}", text=text)
         is_coalescing = bool(self._membership.backoff())  # this node lags, or its cluster starts

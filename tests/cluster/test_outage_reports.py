@@ -145,6 +145,12 @@ class SeverityTests(OutageCase):
         self.play("fail-check n0,n1", seconds=4)
         assert_that(codes(self.world, "n2", "critical"), equal_to({"service-down"}))
 
+    def test_link_that_is_back_ends_the_outage_before_its_check_has_risen(self):
+        self.start(described(**ADDRESSES, check={"link": "eth0", "rise_after": 60000}))
+        self.play("link n0,n1/eth0", lasting=5, seconds=15)
+        assert_that(codes(self.world, "n0"), has_item("no-healthy-node"))
+        assert_that(codes(self.world, "n2", "critical"), empty())
+
     def test_pause_neither_hides_a_known_outage_nor_prolongs_it(self):
         self.start(described(check=CHECK))
         self.play("kill n1", seconds=5)
@@ -185,6 +191,7 @@ class PlannedMoveTests(OutageCase):
         assert_that(self.watch(self.world, 25), empty())
         for id in NODES:
             assert_that(self.figures(id), contains_exactly(between(31.9, 33)))
+            assert_that(self.events(id, "taken")[0].text, contains_string("release took 20 s"))
             assert_that(self.events(id, "unserved"), empty())
         assert_that(self.invariants.reports.compared, equal_to(len(NODES)))
 
@@ -281,6 +288,37 @@ class FigureTests(OutageCase):
         self.start(described(exclusive=True))
         self.play("step n0:+100s", seconds=10)
         assert_that(self.events("n1", "taken")[0].text, contains_string("cause is unknown"))
+
+    def test_fault_that_has_long_ended_does_not_count(self):
+        self.start(described(check=CHECK))
+        self.play("fail-check n1", lasting=25, seconds=5)
+        self.play("fail-check n0", lasting=8, seconds=30)
+        self.play("drain n0", seconds=3)
+        assert_that(self.figures("n0"), contains_exactly(less_than(1)))
+
+    def test_fault_from_before_an_acquisition_does_not_date_a_later_outage(self):
+        self.start(described(check=CHECK))
+        self.play("fail-check n0", seconds=40)
+        self.play("leave n1", lasting=5, seconds=15)
+        assert_that(self.figures("n0"), contains_exactly(less_than(5), none(), none()))
+
+    def test_resource_that_was_missing_gives_no_figure(self):
+        self.start(described(verify="true", check_interval=1000, hook_timeout=30000))
+        self.play("hang-hook n0/alive", "vanish n0", seconds=10)
+        self.play("reboot n0", seconds=8)
+        assert_that(self.figures("n2"), contains_exactly(none()))
+
+    def test_grace_period_of_a_restart_counts(self):
+        self.start(described())
+        self.play("upgrade n0", lasting=60, seconds=1)
+        self.world["n0"].reboot()
+        self.world.run(20)
+        assert_that(self.figures("n2"), contains_exactly(between(10, 17)))
+
+    def test_isolated_owner_counts_from_its_last_contact(self):
+        self.start(described(on_isolation="release"))
+        self.play("cut n0/n1/n2", lasting=20, seconds=35)
+        assert_that(self.figures("n0")[0], between(20, 28))
 
     def test_crash_during_a_release_is_not_blamed_on_failback(self):
         self.start(described(hook_timeout=30000, on_isolation="release", failback="manual"))
