@@ -80,6 +80,10 @@ class ParameterTests(WarningCase):
         self.expect("cluster.config.kernel-lease", VIPS)
         self.assert_says('did you mean "kernel_lease"')
 
+    def test_misspelled_safety_setting_in_a_config_warns(self):
+        self.description["cluster"]["config"] = {"exclusiv": True}
+        self.expect("cluster.config.exclusiv", HOOKS)
+
     def test_settings_that_the_provider_ignores_warn(self):
         del self.servers["flip1"]["priority"]
         config = {"peer_probes": True, "label": "a", "kernel_lease": 3000}
@@ -144,6 +148,7 @@ class DurationTests(WarningCase):
             ("retry_after", lambda unit: {"retry_after": 600 * unit}),
             ("failback.after", lambda unit: {"failback": {"after": 30 * unit}}),
             ("failback.after", lambda unit: {"failback": {"after": 300 * unit}}),
+            ("failback.after", lambda unit: {"failback": {"after": 3600 * unit}}),
             ("check_interval", lambda unit: {"check_interval": 300 * unit, "verify": "test"}),
             ("check.timeout", lambda unit: {"check": HTTP | {"timeout": 10 * unit}}),
             ("verify.timeout", lambda unit: {"verify": HTTP | {"timeout": 60 * unit}}),

@@ -25,7 +25,7 @@ LEAST_PLAUSIBLE = {
     "fall_after": 50,
 }
 # Values such as 300 are suspect too, but only in a setting that usually lasts many seconds.
-WHOLE_MINUTES = range(60, 1000, 60)
+WHOLE_MINUTES = (*range(60, 1000, 60), 1800, 3600)
 
 
 def in_seconds(config: Config) -> Iterator[ValidationIssue]:
@@ -56,6 +56,6 @@ def _examine(
     written = round(seconds * 1000, 6)
     is_tiny = 0 < written < LEAST_PLAUSIBLE[str(path[-1])]
     if is_tiny or (usually_long and written in WHOLE_MINUTES):
-        remedy = remedy or f"write {written * 1000:g}"
+        remedy = remedy or f"write {written * 1000:.0f}"
         message = f"is only {written:g} ms, because durations are in milliseconds"
         yield ValidationIssue(path, f"{message}; for {written:g} s, {remedy}")

@@ -47,6 +47,7 @@ DISTINCT_WITH_VALUE = frozenset((
     "check", "check_interval", "lease", "prefer", "provider", "quorum", "retry_after", "type",
     "units", "voters", "witness",
 ))  # fmt: skip
+SAFETY_SETTINGS = ("exclusive", "on_isolation", "watchdog_device")  # recognized despite a typo
 ADDRESS_HOOKS = ("ip_up", "ip_down")  # they read only `interface`
 
 
@@ -148,6 +149,9 @@ def _has_only_ipv6(system: System) -> bool:
 
 
 def _misspelled(name: str, systems: Sequence[System], *, is_read: bool) -> str | None:
+    if meant := closest(name, SAFETY_SETTINGS, similarity=0.9):
+        _, home = OTHER_SETTINGS[meant]
+        return f"has no effect; if you mean {shown(meant)}, correct it and move it {home}"
     if not any(system.provider for system in systems):
         return None
     known = [setting for setting in ADDRESS_SETTINGS if setting in DISTINCT_NAMES or not is_read]
