@@ -65,6 +65,7 @@ class OutageStarts:
         self._membership = membership
         self._last_passes = last_passes
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
+        self._returned_at: dict[str, float] = {}  # by member: when it last ceased to be down
         self._faults: dict[tuple[str, str], _Fault] = {}  # the latest, by member and system
 
     def learn(self, change: Change) -> None:
@@ -75,6 +76,8 @@ class OutageStarts:
             self._suspected_at.pop(member, None)
         elif change.state_before is State.ALIVE:
             self._suspected_at[member] = now
+        if change.state_before is State.DOWN and change.state.present:
+            self._returned_at[member] = now
         before = change.record_before
         after = change.record
         if before is None or after is None:
@@ -98,6 +101,8 @@ class OutageStarts:
         after = change.record
         if before is None or after is None or before.boot != after.boot:
             return None
+        if change.claims is None or change.claims_before is None:
+            return None  # the last known claims may be old
         fault = self._faults.get((change.member, system))
         if fault is not None and self._is_recent(fault.end):
             if change.state is State.DOWN:
@@ -153,7 +158,8 @@ class OutageStarts:
 
     def _is_old_news(self, change: Change) -> bool:
         """Return whether a change may have happened long before this node has learned of it."""
-        return change.state_before is not State.ALIVE or self._was_away()
+        has_returned = self._is_recent(self._returned_at.get(change.member, -math.inf))
+        return has_returned or change.state_before is not State.ALIVE or self._was_away()
 
     def _was_away(self) -> bool:
         tracker = self._membership.quorum_tracker

@@ -73,7 +73,7 @@ def record_run(
     """
     world = schedule.world()
     if len(world.machines) <= LARGE:
-        Invariants(world)
+        Invariants(world, reports=False)
     recording = Recording(world)
     violation = None
     failures: list[Failure] = []

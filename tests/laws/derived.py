@@ -26,6 +26,7 @@ HISTORY = {
     "_interfaces",  # detected after the start
     "_held_down",
     "_undecided",
+    "_abandoned",  # by the previous run, under its names
     "_hold_down_until",  # a voter without stored grants is silent after its start
     "hold_down",
 }

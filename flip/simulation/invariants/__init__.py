@@ -48,9 +48,12 @@ from flip.simulation.world import World
 
 
 class Invariants:
-    """The full set of invariants, observing one world from its start."""
+    """The full set of invariants, observing one world from its start.
 
-    def __init__(self, world: World) -> None:
+    :param reports: whether to check the figures of events too, which is no matter of safety.
+    """
+
+    def __init__(self, world: World, *, reports: bool = True) -> None:
         self.truth = truth = GroundTruth(world)
         self.overlaps = Overlaps(world, truth)
         self.exclusive = Exclusive(world, truth)
@@ -92,6 +95,7 @@ class Invariants:
             HealthyOwnerKept(world, truth),
             FollowsPrimary(world, truth),
             LegalHoldings(world, truth),
-            self.reports,
         ):
             world.observe(observer)
+        if reports:
+            world.observe(self.reports)

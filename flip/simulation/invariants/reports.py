@@ -132,10 +132,13 @@ class OutagesReported(Invariant):
 
     def _described(self, about: EventDetails, datum: str) -> _Outage | None:
         """Return the shortest recent outage that an event can be about."""
+        horizon = RECENT
+        if about.source == about.target and about.reason == "down":
+            horizon = about.unserved or 0.0  # an owner can be voted down without any outage
         matching = (
             outage
             for outage in self._outages.get((about.system or "", datum), ())
             if (outage.source, outage.target) == (about.source, about.target)
-            and outage.end > self.world.now - RECENT
+            and outage.end > self.world.now - horizon
         )
         return min(matching, key=lambda outage: outage.end - outage.start, default=None)
