@@ -169,7 +169,7 @@ def _last_resort(node: NodeParts, name: str) -> Iterator[str]:
             " drained node serves it (run 'flip undrain' on a node that should serve)"
         )
     elif keeps_serving:
-        yield f"no other node is eligible for {name}, so this node keeps serving it"
+        yield f"no other node is eligible for {name}, so this node keeps it"
 
 
 def _is_giving_way(node: NodeParts, name: str) -> bool:

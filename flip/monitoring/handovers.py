@@ -93,6 +93,7 @@ class Handovers:
         self._added: dict[str, dict[str, float]] = {}
         self._reconfigured: dict[str, float] = {}  # by system: when it or its servers last changed
         self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
+        self._planned_starts: dict[str, float] = {}  # by system: the last planned acquisition
         self._activated = _NEVER  # when a running member last changed its configuration
         # By member: when it returned, or its `_placement_inputs` changed.
         self._inputs_changed: dict[str, float] = {}
@@ -140,6 +141,11 @@ class Handovers:
             self._started[change.member] = self._clock.seconds()
             if before is not None and before.boot == after.boot:  # so its configuration changed
                 self._activated = self._clock.seconds()
+
+    def acquired(self, system: str, loss: OwnerLoss | None) -> None:
+        """Record an acquisition, and the loss that it follows, if any."""
+        if loss is None or loss.cause is None or loss.cause.reason in PLANNED:
+            self._planned_starts[system] = self._clock.seconds()
 
     def _affects_placement(self, change: Change) -> bool:
         """Return whether a member has returned, or its `_placement_inputs` have changed."""
@@ -195,6 +201,7 @@ class Handovers:
             starting=frozenset(id for id, at in self._started.items() if at > cutoff),
             narrowed=narrowed > cutoff,
             activating=self._activated > spread,
+            warming=self._planned_starts.get(system.name, _NEVER) > cutoff,
         )
 
     def _moving(self, system: System, cutoff: float) -> dict[str, str | None]:

@@ -346,6 +346,7 @@ class MoveTracker:
         member = change.member
         now = self._clock.seconds()
         self._starts.acquired(member, system)
+        self.handovers.acquired(system, loss)
         if member == self._me:
             self._abandoned.difference_update((system, datum) for datum in data)
         if loss is not None and loss.since == STILL_HELD:
@@ -387,7 +388,8 @@ class MoveTracker:
             self._forget(system, data)
             target, at = loss.taken
             unserved = None
-            if start is not None and self._starts.has_watched_since(start):
+            had_two_owners = cause.reason == "double"
+            if start is not None and self._starts.has_watched_since(start) and not had_two_owners:
                 unserved = max(0.0, at - start)
             self._note(TAKEN, system, data, cause, source=member, target=target, unserved=unserved)
         elif data:

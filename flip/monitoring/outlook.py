@@ -205,7 +205,14 @@ class ClusterOutlook:
 
         :param omitted: the servers that need no description.
         """
-        found = list(self._unable(system, omitted))
+        found = []
+        for id, host in self.hosts.items():
+            defects = host.impairments.defects
+            if data_in(system, defects.missing):
+                found.append(f"{id} has found it inactive")
+            if data_in(system, defects.failing):
+                found.append(f"a start or stop has failed on {id}")
+        found += self._unable(system, omitted)
         working = self._working_voters(system)
         needed = majority(len(system.voters))
         if system.exclusive and len(working) < needed:

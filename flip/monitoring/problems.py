@@ -58,7 +58,6 @@ FIRST: Sequence[str] = (
     AlarmCode.UNSERVED,
     AlarmCode.SERVICE_DOWN,
     AlarmCode.ADDRESS_UNANSWERED,
-    AlarmCode.PRIMARY_SILENT,
 )
 # These already explain why a system's hooks fail or the node is not eligible for it.
 ROOT_CAUSES = (
@@ -114,7 +113,7 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
     )
     alarms = (
         *map(Alarm.plain, observed),
-        *(_escalated(status, alarm) for alarm in _active(status)),
+        *(_escalated(status, alarm) for alarm in _active(status) if not _repeats(status, alarm)),
         *_risks(status),
         *map(Alarm.plain, _slowness(status)),
     )
@@ -145,7 +144,9 @@ def failing_data(system: DataStatus) -> list[str]:
 def with_shortages(text: str, system: DataStatus) -> str:
     """Add the servers and voters that a system lacks to the report of its outage."""
     shortages = [shortage for shortage in system.get("shortages", ()) if shortage not in text]
-    return f"{text}; {few(shortages, NAMED)}" if shortages else text
+    if len(shortages) > NAMED:
+        shortages[NAMED:] = [f"and {len(shortages) - NAMED} more"]
+    return "; ".join([text, *shortages])
 
 
 def severity(found: Sequence[NodeProblem]) -> Severity:
@@ -234,6 +235,14 @@ def _readiness_problems(status: NodeStatus) -> Iterator[Alarm]:
 def _is_ignored(status: NodeStatus) -> bool:
     """Return whether the peers ignore this node; a separate alarm already reports that."""
     return any(alarm["code"] in IGNORED_BY_PEERS for alarm in _active(status))
+
+
+def _repeats(status: NodeStatus, alarm: AlarmFields) -> bool:
+    """Return whether an alarm is a `service-down` that `unserved` already reports."""
+    system = status.get("data", {}).get(alarm["subject"])
+    if alarm["code"] != AlarmCode.SERVICE_DOWN or system is None:
+        return False
+    return bool(system["unserved"]) and not system.get("failing")
 
 
 def _escalated(status: NodeStatus, alarm: AlarmFields) -> AlarmFields:

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 
 from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
-from flip.membership.roster import Claims, Member
+from flip.membership.roster import Member
+from flip.monitoring.outlook import ServerView
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import NAMED, failing_data, with_shortages
-from flip.monitoring.status import data_status
+from flip.monitoring.status import data_status, server_view
 from flip.monitoring.status_types import DataStatus
 from flip.wire.eligibility import has_failing_check
 from flip.wire.impairments import Point
@@ -18,42 +19,45 @@ from flip.wire.impairments import Point
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield `service-down` for each affected system; only a working owner ends it."""
     raised = node.alarms.published(AlarmCode.SERVICE_DOWN)
-    impaired = _impaired_holdings(node)
+    views = [server_view(node, member) for member in _troubled_members(node)]
+    impaired = {point for view in views for point in _impaired(view)}
     if not (raised or impaired):
         return
+    unverified = {point for view in views for point in view.impairments.defects.unconfirmed}
     for name, system in data_status(node).items():
-        gaps = system["unserved"] + system.get("moving", [])
-        # A VIP on a link that is down counts as unserved, but no move reports that.
-        is_stranded = any((name, datum) in impaired for datum in system["unserved"])
-        if system.get("failing"):
+        # No move event reports these, because the node keeps its claim.
+        dead = [datum for datum in system["unserved"] if (name, datum) in impaired]
+        if name in raised:
+            started = sorted(datum for system_name, datum in unverified if system_name == name)
+            dead = list(dict.fromkeys(system["unserved"] + system["moving"] + started))
+        if system["failing"]:
             text = _describe(system, has_quorum=node.membership.has_quorum)
-        elif (is_stranded and node.membership.has_quorum) or (gaps and name in raised):
-            text = with_shortages(f"no working owner is known for {few(gaps, NAMED)}", system)
+        elif dead and (node.membership.has_quorum or name in raised):
+            text = with_shortages(f"no working owner is known for {few(dead, NAMED)}", system)
         else:
             continue
         yield Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name, name)
 
 
-def _impaired_holdings(node: NodeParts) -> set[Point]:
-    """Return the data points that a member claims although its check fails or its link is down."""
-    roster = node.membership.roster
-    return {
-        (name, datum)
-        for member in roster
-        if member.record is not None
-        for name in member.record.ineligible
-        if roster.present(member.id) and has_failing_check(member.record, name)
-        for datum in _claims(node, member).get(name, ())
-    }
+def _troubled_members(node: NodeParts) -> Iterator[Member]:
+    """Yield the members that report anything unusual, so that a healthy cluster costs little."""
+    for member in node.membership.roster:
+        if member.record is not None and (member.record.ineligible or member.record.impairments):
+            yield member
 
 
-def _claims(node: NodeParts, member: Member) -> Claims:
-    return node.moves.last_claims.get(member.id, {}) if member.claims is None else member.claims
+def _impaired(view: ServerView) -> Iterator[Point]:
+    """Yield the data points that a member claims although they do not work there."""
+    defects = view.impairments.defects
+    yield from defects.missing | defects.failing | defects.overdue
+    for name, claims in view.claims.items():
+        if has_failing_check(view.record, name):
+            yield from ((name, datum) for datum in claims)
 
 
 def _describe(system: DataStatus, *, has_quorum: bool) -> str:
     data = few(failing_data(system), NAMED)
     owners = few(list(system["failing"]), NAMED)
     nodes = "no node" if has_quorum else "no reachable node"
-    text = f"the service of {data} works on {nodes}: the health check fails on {owners}"
+    text = f"the service of {data} works on {nodes}: it fails its check on {owners}"
     return with_shortages(text, system)

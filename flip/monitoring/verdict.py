@@ -50,6 +50,7 @@ class Transitions(NamedTuple):
     :ivar starting: the nodes that have just started or been reconfigured, and may still clean up.
     :ivar narrowed: whether the system was replicated until its latest change.
     :ivar activating: whether a running node has just activated a configuration, as others will.
+    :ivar warming: whether a planned start is so recent that its verification may still fail.
     """
 
     moving: Mapping[str, str | None] = MappingProxyType({})
@@ -61,6 +62,7 @@ class Transitions(NamedTuple):
     starting: frozenset[str] = frozenset()
     narrowed: bool = False
     activating: bool = False
+    warming: bool = False
 
 
 class Assessment(NamedTuple):
@@ -228,7 +230,7 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         moving = set(gaps if transitions.reconfigured and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     unserved = [datum for datum in gaps if datum not in moving]
-    failing = _failing(cluster, system, served)
+    failing = _failing(cluster, system, served, transitions)
     return {
         "points": len(system.data),
         "unserved": unserved,
@@ -257,14 +259,27 @@ def _possibly_kept(
 
 
 def _failing(
-    cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]]
+    cluster: ClusterOutlook,
+    system: System,
+    served: Mapping[str, set[str]],
+    transitions: Transitions,
 ) -> dict[str, list[str]]:
-    """Return, by owner, the data points that only nodes with a failing health check hold."""
-    broken = [id for id in served if has_failing_check(cluster.hosts[id].record, system.name)]
+    """Return, by owner, the data points that fail a check or verification on every owner."""
+    # Without `verify`, an unconfirmed start may be a unit between two successful runs.
+    should_pass = bool(system.verify or system.verify_check) and not transitions.warming
+    broken = {}
+    for id, host in cluster.hosts.items():
+        overdue = host.impairments.defects.overdue
+        if has_failing_check(host.record, system.name):
+            broken[id] = served[id]
+        elif overdue and should_pass:
+            broken[id] = served[id] & data_in(system, overdue)
     if not broken:
         return {}
-    working = set[str]().union(*(data for id, data in served.items() if id not in broken))
-    lost = {id: served[id] - working for id in broken}
+    working = set[str]().union(
+        *(data.difference(broken.get(id, ())) for id, data in served.items())
+    )
+    lost = {id: data - working for id, data in broken.items()}
     return {
         id: [datum for datum in system.data if datum in data] for id, data in lost.items() if data
     }

@@ -45,8 +45,9 @@ def _owners(status: NodeStatus) -> Iterator[tuple[tuple[str, str, str], bool]]:
             if claimed is None:
                 continue
             broken = {*data.get("failing", {}).get(id, ()), *data["incomplete"].get(id, ())}
+            answers = claimed["role"] != "unknown"
             for datum in claimed["held"]:
-                works = datum not in gaps and datum not in broken
+                works = answers and datum not in gaps and datum not in broken
                 yield (name, datum, id), works and claimed["claims"][datum] == "held"
 
 

@@ -106,6 +106,23 @@ class SeverityTests(OutageCase):
         self.play("restart n0", seconds=12)
         assert_that(self.events("n2", "unserved"), not_(empty()))
 
+    def test_slow_repair_gets_a_critical_event_but_only_one_problem(self):
+        self.start(described(verify="true", check_interval=1000, hook_timeout=30000))
+        self.play("slow-hook n0/alive", "vanish n0", seconds=15)
+        for id in NODES:
+            assert_that(self.events(id, "alarm", "service-down"), not_(empty()))
+            assert_that(codes(self.world, id, "critical"), equal_to({"unserved"}))
+        self.world.run(30)
+        assert_that(self.events("n2", "alarm-ended", "service-down"), not_(empty()))
+
+    def test_service_that_has_never_started_gets_a_critical_event(self):
+        self.world = self.cluster(described())
+        self.began = 0
+        self.play("fail-hook n0,n1/alive", seconds=1)
+        self.world.start()
+        self.world.run(15)
+        assert_that(self.events("n2", "alarm", "service-down"), not_(empty()))
+
     def test_outage_comes_before_a_different_critical_alarm(self):
         self.start(described(check=CHECK))
         self.play("kill n0", "fail-check n1", "fail-hook n0/down", seconds=8)

@@ -44,13 +44,38 @@ class StartTests(CommandLineCase):
     def codes(self, id):
         return [problem["code"] for problem in self.request(id, "status")["troubles"]]
 
-    def test_dead_start_fails_the_command_and_every_node_warns(self):
+    def test_dead_start_fails_the_command_and_is_critical_on_every_node(self):
         for verify, line in zip(FORMS, cycle(COMMANDS)):
             self.start_dead(verify)
             self.assertEqual(self.on("n0", line), NOT_SERVED, (line, verify))
             for id in self.world.machines:
-                self.assertEqual(self.codes(id), ["start-unconfirmed"])
+                self.assertEqual(self.codes(id), ["service-down", "start-unconfirmed"])
         self.assertIn("d0 to pass a verification on n1", self.err.getvalue())
+
+    def test_only_a_planned_start_gets_time_to_pass_its_verification(self):
+        for is_planned in (True, False):
+            self.dead = {"d0"}
+            self.start(
+                data=1, type="failover", verify="test", check_interval=HOUR, hook_timeout=30000
+            )
+            self.world.run(40)
+            if is_planned:
+                self.on("n0", "drain")
+            else:
+                self.world["n0"].reboot()
+            self.world.run(20)
+            self.assertIn("start-unconfirmed", self.codes("n2"))
+            self.assertEqual("service-down" not in self.codes("n2"), is_planned)
+
+    def test_outage_lasts_until_a_verification_passes(self):
+        self.start_dead()
+        self.patch(Machine, "has", lambda *_: False)
+        self.on("n0", "drain")
+        self.world.run(25)
+        self.on("n0", "undrain")
+        for _ in range(20):
+            self.world.run(1)
+            self.assertIn("service-down", self.codes("n2"))
 
     def test_slow_start_is_awaited_and_not_repeated(self):
         for line in COMMANDS:

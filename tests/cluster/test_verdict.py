@@ -192,7 +192,7 @@ class ServiceTests(VerdictCase):
         world = self.healthy(description)
         self.inject(world, "link flip,flip1")
         world.run(5)
-        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved", "service-down"}))
+        assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
 
     def test_replica_that_fails_to_start_is_reported_missing(self):
         world = self.healthy(system(type="replicate"))
@@ -267,6 +267,8 @@ class ServiceTests(VerdictCase):
             assert_that(codes(world, id, "critical"), equal_to({"unserved"}), id)
             assert_that(data(world, id)["unserved"], equal_to([ONE]), id)
         world.run(4)
+        assert_that(data(world, "flip2")["unserved"], empty())
+        world.run(8)  # until a verification has passed
         assert_that(codes(world, "flip2"), empty())
 
     def test_lost_replica_is_missing_even_during_the_startup_allowance(self):

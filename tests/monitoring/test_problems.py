@@ -132,7 +132,9 @@ class ClusterProblemTests(ClusterTestCase):
         found = find_problems(status)
         assert_that((found[0].code, found[0].subject), equal_to(("unserved", "ip")))
         assert_that(status["data"]["ip"]["unserved"], equal_to([ONE]))
-        assert_that(found[0].text, ends_with(f"{ONE}; flip is down"))
+        assert_that(
+            found[0].text, ends_with(f"{ONE}; a start or stop has failed on flip1; flip is down")
+        )
         assert_that(found[0].severity, equal_to(Severity.CRITICAL))
 
     def test_retries_of_a_failing_node_do_not_count_as_serving(self) -> None:

@@ -155,6 +155,17 @@ class ClusterStateTests(ClusterTestCase):
             assert_that(found, has_entries(flip_verdict=verdict, flip_owners_omitted=0))
             assert_that(owners(found), equal_to(expected))
 
+    def test_primary_that_does_not_answer_is_not_shown_as_serving(self) -> None:
+        description = larger(3, 1)
+        role = {"type": "failover", "check": CHECK | {"role": True}}
+        description["cluster"]["system"]["ip"] |= role
+        world = self.cluster(description)
+        world.start()
+        world.run(5)
+        read("hang-check n0@0").impose(world)
+        world.run(5)
+        assert_that(owners(scrape(world, "n1")), equal_to({("d0", "n0"): 0}))
+
     def test_failing_service_is_critical_and_not_served(self) -> None:
         found = self.after(self.example_cluster(check=CHECK), "fail-check flip,flip1")
         assert_that(found, has_entries({"flip_verdict": 2, 'flip_service_down{system="ip"}': 2}))
