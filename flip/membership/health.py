@@ -129,6 +129,11 @@ class LagMonitor:
         """Stop the timer."""
         self._loop.stop()
 
+    @property
+    def is_late(self) -> bool:
+        """True after a stall that `check` has not reported yet."""
+        return self._loop.running and self._clock.seconds() - self._due > LATE
+
     def check(self) -> None:
         """Check for a stall now, because after one the socket may be read before the next tick."""
         now = self._clock.seconds()

@@ -162,8 +162,10 @@ class OutageStarts:
         return has_returned or change.state_before is not State.ALIVE or self._was_away()
 
     def _was_away(self) -> bool:
-        tracker = self._membership.quorum_tracker
-        return not self._membership.has_quorum or self._is_recent(tracker.quorum_since)
+        membership = self._membership
+        if not membership.has_quorum or membership.lag_monitor.is_late:
+            return True
+        return self._is_recent(membership.quorum_tracker.quorum_since)
 
     def _is_recent(self, time: float) -> bool:
         return self._seconds() - time < AFTERMATH * self._detection

@@ -81,6 +81,13 @@ class MovesCase(SynchronousTestCase):
 class MovesTests(MovesCase):
     """Each move is one event."""
 
+    def test_release_that_is_read_after_a_stall_gives_no_figure(self) -> None:
+        self.clock.advance(10)
+        self.membership.lag_monitor.is_late = True
+        self.others.publish("flip1")
+        self.others.publish("flip2", ip())
+        assert_that([event.about.unserved for event in self.events()], equal_to([None]))
+
     def test_failover_event_names_the_voters_and_the_unserved_time(self) -> None:
         self.clock.advance(10)
         self.membership.quorum_tracker.mark_reachable("flip1", 8.0)

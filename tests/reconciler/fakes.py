@@ -203,6 +203,7 @@ class FakeMembership:
         self.quorum_tracker.reachable.update(dict.fromkeys(self.roster.others, True))
         self.health = Health(lambda: 0.0)
         self.detector = SimpleNamespace(monitors=lambda id: False)
+        self.lag_monitor = SimpleNamespace(is_late=False)
         self.concerned: list[str] = []
         self.pushes = 0
         self._quorum_observers: list[Callable[[], None]] = []
