@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 import secrets
+import stat
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -81,7 +82,8 @@ def run_in_clone(
             )
             draft = directory / name
             draft.write_bytes(os.fsencode("\n".join((*settings, life_cycle))))
-            draft.chmod(0o600)  # a drop-in may hold credentials
+            # A drop-in may hold credentials, but systemd logs a warning about a private unit.
+            draft.chmod(0o644 if all(map(_is_public, paths)) else 0o600)
             unit_file = draft.replace(RUNTIME_UNITS / name)
             cleanup.callback(unit_file.unlink)
             cleanup.callback(_stop, systemd, name)
@@ -111,6 +113,13 @@ def _quoted(word: str) -> str:
     """Quote one word for ExecStart=, so that systemd expands no specifier or variable in it."""
     escaped = re.sub(r'[\x00-\x1f"\\]', lambda match: f"\\x{ord(match[0]):02x}", word)
     return '"' + escaped.replace("%", "%%").replace("$", "$$") + '"'
+
+
+def _is_public(path: str) -> bool:
+    """Return whether every user can read a file."""
+    file = Path(path).resolve()
+    is_reachable = all(parent.stat().st_mode & stat.S_IXOTH for parent in file.parents)
+    return is_reachable and bool(file.stat().st_mode & stat.S_IROTH)
 
 
 def _stop(systemd: Systemd, name: str) -> None:

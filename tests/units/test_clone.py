@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_key, is_not
 from twisted.trial.unittest import SynchronousTestCase
@@ -43,6 +44,7 @@ class CloneTests(SynchronousTestCase):
         paths = [Path(self.mktemp()) for _ in drop_ins]
         for path, text in zip(paths, drop_ins, strict=True):
             path.write_text(text)
+            path.chmod(0o600)
         shown = f"FragmentPath={SERVICE}\nDropInPaths={' '.join(map(str, paths))}"
         return clone.run_in_clone(Systemd(), Unit(name, shown), command, 5)
 
@@ -60,6 +62,21 @@ class CloneTests(SynchronousTestCase):
         expected = {"ProtectSystem": ["strict"], "ReadWritePaths": ["/srv"]}
         assert_that(settings(self.text), has_entries(expected | {"User": ["flip", "web"]}))
         assert_that(self.mode, equal_to(0o600))
+
+    def test_clone_is_public_only_if_every_user_can_read_the_service(self):
+        with TemporaryDirectory(dir="/tmp") as directory:
+            file = Path(directory, "flip.service")
+            file.write_text("[Service]\n")
+            for directory_mode, file_mode, expected in (
+                (0o755, 0o644, 0o644),
+                (0o755, 0o640, 0o600),
+                (0o750, 0o644, 0o600),
+            ):
+                file.parent.chmod(directory_mode)
+                file.chmod(file_mode)
+                service = Unit(file.name, f"FragmentPath={file}\nDropInPaths=")
+                clone.run_in_clone(Systemd(), service, ["/bin/id"], 5)
+                assert_that(self.mode, equal_to(expected))
 
     def test_clone_runs_none_of_the_commands_of_the_service(self):
         steps = ("Condition", "StartPre", "Start", "StartPost", "Reload", "Stop", "StopPost")
