@@ -395,9 +395,14 @@ class System:
         return self.provider is None or bool(self.alive)
 
     @property
+    def has_verify(self) -> bool:
+        """True if `verify` is set, as a program or as a check."""
+        return bool(self.verify or self.verify_check)
+
+    @property
     def confirms_starts(self) -> bool:
         """True if `verify` or systemd can tell whether a started service works."""
-        return bool(self.verify or self.verify_check or self.units)
+        return self.has_verify or bool(self.units)
 
     @property
     def has_timed_hooks(self) -> bool:

@@ -23,7 +23,7 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     impaired = {point for view in views for point in _impaired(view)}
     if not (raised or impaired):
         return
-    unverified = {point for view in views for point in view.impairments.defects.unconfirmed}
+    unverified = {point for view in views for point in _unverified(node, view)}
     for name, system in data_status(node).items():
         # No move event reports these, because the node keeps its claim.
         dead = [datum for datum in system["unserved"] if (name, datum) in impaired]
@@ -53,6 +53,15 @@ def _impaired(view: ServerView) -> Iterator[Point]:
     for name, claims in view.claims.items():
         if has_failing_check(view.record, name):
             yield from ((name, datum) for datum in claims)
+
+
+def _unverified(node: NodeParts, view: ServerView) -> Iterator[Point]:
+    """Yield the data points that a member holds without evidence from `verify` that they work."""
+    yield from view.impairments.defects.unconfirmed
+    if view.impairments.paused:
+        for name, system in node.config.systems.items():
+            if system.has_verify:
+                yield from ((name, datum) for datum in view.claims.get(name, ()))
 
 
 def _describe(system: DataStatus, *, has_quorum: bool) -> str:

@@ -230,13 +230,18 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         moving = set(gaps if transitions.reconfigured and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     unserved = [datum for datum in gaps if datum not in moving]
-    failing = _failing(cluster, system, served, transitions)
+    # Without `verify`, an unconfirmed start may be a unit between two successful runs.
+    failing = _failing(cluster, system, served, counts_starts=system.has_verify)
+    if failing and transitions.warming:
+        moving.update(*failing.values())
+        failing = _failing(cluster, system, served, counts_starts=False)
+        moving.difference_update(*failing.values())
     return {
         "points": len(system.data),
         "unserved": unserved,
         "twice": twice,
         "unreleased": unreleased,
-        "moving": [datum for datum in gaps if datum in moving],
+        "moving": [datum for datum in system.data if datum in moving],
         "incomplete": incomplete,
         "hindered": _hindered(hindered, held, gaps),
         "blocked": _blocked(cluster, system, anywhere),
@@ -259,20 +264,18 @@ def _possibly_kept(
 
 
 def _failing(
-    cluster: ClusterOutlook,
-    system: System,
-    served: Mapping[str, set[str]],
-    transitions: Transitions,
+    cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]], *, counts_starts: bool
 ) -> dict[str, list[str]]:
-    """Return, by owner, the data points that fail a check or verification on every owner."""
-    # Without `verify`, an unconfirmed start may be a unit between two successful runs.
-    should_pass = bool(system.verify or system.verify_check) and not transitions.warming
+    """Return, by owner, the data points that fail a check on every owner.
+
+    :param counts_starts: whether a start that fails its verifications counts too.
+    """
     broken = {}
     for id, host in cluster.hosts.items():
         overdue = host.impairments.defects.overdue
         if has_failing_check(host.record, system.name):
             broken[id] = served[id]
-        elif overdue and should_pass:
+        elif overdue and counts_starts:
             broken[id] = served[id] & data_in(system, overdue)
     if not broken:
         return {}

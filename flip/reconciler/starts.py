@@ -107,7 +107,9 @@ class Starts:
         overdue = start.failed and self._clock.seconds() >= start.since + OVERDUE
         self._starts[datum] = replace(start, failed=True, overdue=overdue)
         if overdue:
-            _log.warn(
+            # With `verify`, the alarm `service-down` follows unless the start was planned.
+            log = _log.info if self._resource_table.system.has_verify else _log.warn
+            log(
                 "{system}: {datum} has started, but has not passed a verification yet ({reason})",
                 system=self._resource_table.system.name,
                 datum=datum,

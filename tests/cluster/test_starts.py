@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import cycle
 
+from twisted.logger import LogLevel, capturedLogs
+
 from flip.monitoring import impairments
 from flip.simulation.machine import Machine
 from flip.wire.impairments import Defects
@@ -63,7 +65,10 @@ class StartTests(CommandLineCase):
                 self.on("n0", "drain")
             else:
                 self.world["n0"].reboot()
-            self.world.run(20)
+            with capturedLogs() as lines:
+                self.world.run(20)
+            self.assertEqual(all(line["log_level"] < LogLevel.warn for line in lines), is_planned)
+            self.assertEqual(bool(self.request("n2", "status")["data"]["ip"]["moving"]), is_planned)
             self.assertIn("start-unconfirmed", self.codes("n2"))
             self.assertEqual("service-down" not in self.codes("n2"), is_planned)
 
@@ -76,6 +81,18 @@ class StartTests(CommandLineCase):
         for _ in range(20):
             self.world.run(1)
             self.assertIn("service-down", self.codes("n2"))
+
+    def test_pause_does_not_end_an_outage_that_verify_has_found(self):
+        self.start_dead()
+        self.on("n0", "drain")
+        self.world.run(25)
+        self.assertEqual(self.on("n1", "pause"), 0)
+        self.world.run(15)
+        self.assertIn("service-down", self.codes("n2"))
+        self.dead.clear()
+        self.on("n1", "resume")
+        self.world.run(15)
+        self.assertEqual(self.codes("n2"), [])
 
     def test_slow_start_is_awaited_and_not_repeated(self):
         for line in COMMANDS:
