@@ -213,6 +213,8 @@ class ClusterOutlook:
             if data_in(system, defects.failing):
                 found.append(f"a start or stop has failed on {id}")
         found += self._unable(system, omitted)
+        if system.exclusive:
+            found += self._cuts()  # lease requests take no detour
         working = self._working_voters(system)
         needed = majority(len(system.voters))
         if system.exclusive and len(working) < needed:

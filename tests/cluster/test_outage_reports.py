@@ -187,6 +187,14 @@ class SeverityTests(OutageCase):
         assert_that(troubles(self.world, "n1")[0]["text"], lacking)
         assert_that(self.events("n1", "unserved")[0].text, lacking)
 
+    def test_outage_names_the_voters_that_the_owner_cannot_reach_directly(self):
+        description = larger(4, 1)
+        description["cluster"]["system"]["ip"] |= {"type": "failover", "exclusive": True}
+        self.start(description)
+        self.play("cut n0/n2,n3", seconds=30)
+        outage = has_entries(code="unserved", text=contains_string("n0 cannot reach n2"))
+        assert_that(troubles(self.world, "n1")[0], outage)
+
     def test_lost_quorum_names_the_peer_and_the_witness(self):
         self.start(witness_pair.described())
         self.play("no-witness b", "reboot a", seconds=12)
