@@ -103,7 +103,8 @@ class AlarmRegistry:
 
     def published(self, code: AlarmCode) -> list[str]:
         """Return the subjects of the alarms with this code whose end is not recorded yet."""
-        return [alarm.subject for alarm in self._published.values() if alarm.code is code]
+        raised = self._inherited | self._published
+        return [alarm.subject for alarm in raised.values() if alarm.code is code]
 
     def active(self) -> list[Alarm]:
         """Return the active alarms; more than `LISTED` with one code are summarized as a count."""

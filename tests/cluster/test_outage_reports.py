@@ -145,6 +145,19 @@ class SeverityTests(OutageCase):
         self.play("reboot n0", seconds=15)
         assert_that(self.events("n2", "alarm-ended", "service-down"), empty())
 
+    def test_restart_of_an_observer_does_not_end_the_alarm(self):
+        description = larger(5, 1)
+        for id in ("n1", "n2", "n3", "n4"):
+            description["servers"][id]["systems"] = []
+        description["cluster"]["system"]["ip"]["check"] = CHECK
+        self.start(description)
+        self.play("fail-check n0", seconds=8)
+        self.play("reboot n0", seconds=8)
+        self.play("upgrade n2", seconds=25)
+        assert_that(self.events("n2", "started"), not_(empty()))
+        assert_that(self.events("n2", "alarm", "service-down"), not_(empty()))
+        assert_that(self.events("n2", "alarm-ended", "service-down"), empty())
+
     def test_penalty_standby_or_single_replica_proves_no_outage(self):
         for settings, fault in (
             ({"check": CHECK | {"penalty": 10}}, "fail-check n0,n1"),
