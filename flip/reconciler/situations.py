@@ -12,16 +12,12 @@ input                      part of the key
 =========================  =====================================================================
 the holding                its phase and five flags
 the placement              wanted, provisional, and the next owner
-the peers' claims          `RivalClaims`, their summary
-is the next owner ready?   that owner and its claim; for a replica, whether it may be given up
+the peers' claims          each claimant and its phase
+is the next owner ready?   follows from that owner, the peers' claims and `may_acquire`
 the rules of R7            `may_acquire` and `hidden_rival`
 lease and conflict check   `permitted` and `checked`
 `yielded` (R12)            none: a system with yielded data points has an obstacle
 =========================  =====================================================================
-
-The key does not say which peers have the claims, although `delays_handover` ranks two holders by
-that. Nor does it have the hidden rival of a data point that a caretaker may acquire. In these
-cases, a data point can get the step of one that differs from it only in that respect.
 """
 
 from __future__ import annotations
@@ -86,15 +82,6 @@ class Situations:
         may_acquire = self.cluster_view.caretaking.may_acquire(name, datum)
         # In a uniform system, data points with the same claimants and phases have the same rivals.
         claims_key = may_acquire, *claimants, *claimants.values()
-        rivals = self._summaries.get(claims_key)
-        if rivals is None:
-            rivals = self._rivals(datum)
-            self._summaries[claims_key] = rivals
-        owner = placement.next_owner(datum)
-        # The phase of the next owner's claim, or None; without a next owner, a boolean.
-        heir_key = claimants.get(owner) if owner else self._leaves_no_gap(datum, holding)
-        precedence = self.cluster_view.precedence
-        hidden_rival = None if may_acquire else precedence.hidden_rival(name, datum, holding.phase)
         key = (
             holding.phase,
             holding.started,
@@ -104,16 +91,18 @@ class Situations:
             holding.outdated is None,
             datum in placement.wanted,
             datum in placement.provisional,
-            owner,
-            heir_key,
-            rivals,
-            may_acquire,
-            hidden_rival,
+            placement.next_owner(datum),
+            claims_key,
+            self.cluster_view.precedence.hidden_rival(name, datum, holding.phase),
             permitted,
             checked,
         )
         step = self._steps.get(key)
         if step is None:
+            rivals = self._summaries.get(claims_key)
+            if rivals is None:
+                rivals = self._rivals(datum)
+                self._summaries[claims_key] = rivals
             situation = self._situation(datum, holding, rivals, permitted, checked)
             step = decide(situation)
             self._steps[key] = step
