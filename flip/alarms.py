@@ -58,6 +58,11 @@ class AlarmCode(enum.StrEnum):
         "Check that this node can ping the witness",
     )
     DUPLICATE_ID = "duplicate-id", WARNING, "Give every node its own ID and address"
+    SERVER_ADDRESS_MISSING = (
+        "server-address-missing",
+        CRITICAL,
+        "If this host is a copy, stop flip here. Otherwise restore the address, or correct 'bind'",
+    )
 
     # This host
     NODE_SLOW = "node-slow", WARNING, "Check the load and the network of this host"
@@ -140,6 +145,7 @@ class AlarmCode(enum.StrEnum):
     RELEASE_TOO_SLOW = "release-too-slow", WARNING, "Raise 'hook_timeout' and 'lease'"
     VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start the voters, or restore the network"
     VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait for the hold-down period to end"
+    FORMER_HOLDER_DOWN = "former-holder-down", WARNING, "Start that node, or confirm it down"
     GUARD_UNAVAILABLE = "guard-unavailable", WARNING, "Check the memory and load of this host"
     NO_WATCHDOG = "no-watchdog", WARNING, "Provide a watchdog device, and a lease that suits it"
     LEASE_TOO_SHORT = "lease-too-short", CRITICAL, "Raise the system's 'lease'"

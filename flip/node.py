@@ -81,7 +81,8 @@ class Node(OrderedService):
     :param consensus_state: the stored consensus state, and the object that applies revisions.
         Without it, the node takes no part in consensus.
     :param ticket: from the previous run, if it ended in a graceful restart.
-    :param is_local: returns whether this host has an IP address.
+    :param is_local: returns whether this host has an IP address. Without it, the node assumes
+        that the host has its own address, and that of no peer.
     :param surveyor: examines the host's systemd units.
     :param crash_source: makes the listener for units that systemd restarts after a failure.
     :param unit_query: asks systemd which units are active.
@@ -109,7 +110,7 @@ class Node(OrderedService):
         ciphers: Ciphers = Cipher,
         consensus_state: tuple[AcceptorStore, Configurable] | None = None,
         ticket: RestartTicket | None = None,
-        is_local: Callable[[str], bool] = lambda ip: False,
+        is_local: Callable[[str], bool] | None = None,
         surveyor: Surveyor | None = None,
         crash_source: CrashSourceFactory | None = None,
         unit_query: UnitQuery | None = None,
@@ -133,7 +134,8 @@ class Node(OrderedService):
         self._crash_source = crash_source
         self._unit_query = unit_query
         self._kernel = kernel
-        self._is_local = is_local
+        self._has_address = is_local
+        self._is_local = is_local or (lambda ip: False)
         self._surveyor = surveyor
         self._ticket = ticket
         self._muted = ticket.muted if ticket else None  # applies even if the ticket expires
@@ -480,6 +482,7 @@ class Node(OrderedService):
             boot=boot,
             raised=raised,
             echo=self._echo,
+            is_local=self._has_address,
         )
         membership.on_duplicate(self._duplicate_id)
         return membership
@@ -606,6 +609,8 @@ class Node(OrderedService):
 
     def _maintain(self) -> None:
         self.journal.write_pending()  # retries failed writes
+        if self.parts.reconciler.former_holders.review():
+            self.parts.reconciler.reconsider()
         self._alarms.publish()
         self.parts.membership_log.check_unseen(self.reactor.seconds() - self.parts.started)
 

@@ -134,6 +134,7 @@ class OnDemandAddresses:
             configs=self._configs,
             keys=membership.keys,
             ask_witness=membership.ask_witness,
+            has_own_address=membership.own_address.is_present,
             publish_subnets=lambda encoded: membership.own.amend(subnets=encoded),
         )
         self.service.on_conflicts(self.conflicts_changed)

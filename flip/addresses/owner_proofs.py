@@ -59,6 +59,7 @@ class OwnerProofs:
 
     :param keys: returns the cluster keys; the first one signs.
     :param announce: starts announcing data points.
+    :param has_own_address: returns whether this host has the node's own address.
     :ivar peer: the other node, while `systems` is not empty.
     :ivar systems: the names of the systems to which R12 applies.
     :ivar proven: called with a data point that the peer serves, with at least this node's right.
@@ -77,6 +78,7 @@ class OwnerProofs:
         *,
         keys: Callable[[], Sequence[bytes]],
         announce: Callable[[Sequence[ManagedPoint]], None],
+        has_own_address: Callable[[], bool] = lambda: True,
     ) -> None:
         self.peer = ""
         self.systems: set[str] = set()
@@ -91,6 +93,7 @@ class OwnerProofs:
         self._reconciler = reconciler
         self._keys = keys
         self._announce = announce
+        self._has_own_address = has_own_address
         self._challenges: dict[int, _Challenge] = {}  # by nonce
         self._kept: dict[str, float] = {}  # by system, the last proof to a peer that has given way
         self._last_error: str | None = None  # so that a repeated one is logged once
@@ -212,6 +215,9 @@ class OwnerProofs:
         """Return this node's right to a data point; its tenure is in ms, and 0 if not held.
 
         The better eligibility wins, then the lower penalty, and then the longer tenure.
+
+        A host that has lost the node's own address may be unable to answer clients, so it ranks
+        last: it sends no proof, and gets one. If both hosts have, one must still give way.
         """
         name, datum = point
         eligibility = self._reconciler.eligibility
@@ -222,6 +228,10 @@ class OwnerProofs:
         if state is EligibilityState.RETURNED:
             state = EligibilityState.FIT  # a pending failback is no reason to move a VIP
         penalty = self._reconciler.cluster_view.penalty(self._view.current.config.id, name)
+        if not self._has_own_address():
+            advantage = EligibilityState.EXCLUDED - state  # decides between two such hosts
+            penalty = HIGHEST_PENALTY - advantage
+            state = EligibilityState.EXCLUDED
         holding = self._reconciler.systems[name].holdings.get(datum)
         if holding is None or point not in self._managed:
             tenure = 0

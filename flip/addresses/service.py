@@ -74,6 +74,7 @@ class AddressService:
     :param ask_witness: returns whether a witness has answered a ping that was sent since the given
         time; if not, it pings again.
     :param publish_subnets: sets `subnets` in this node's record.
+    :param has_own_address: returns whether this host has the node's own address.
     :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
@@ -94,6 +95,7 @@ class AddressService:
         keys: Callable[[], Sequence[bytes]] = tuple,
         ask_witness: Callable[[float], bool] = lambda since: True,
         publish_subnets: Callable[[bytes], None] = lambda encoded: None,
+        has_own_address: Callable[[], bool] = lambda: True,
     ) -> None:
         kernel = host.kernel
         systems = host.systems
@@ -161,7 +163,15 @@ class AddressService:
             clock, gate, roster, systems, wanted=wanted, held=held, events=events
         )
         self.proofs = OwnerProofs(
-            clock, kernel, rng, view, managed, reconciler, keys=keys, announce=announcer.announce
+            clock,
+            kernel,
+            rng,
+            view,
+            managed,
+            reconciler,
+            keys=keys,
+            announce=announcer.announce,
+            has_own_address=has_own_address,
         )
         self._yielding = Yielding(
             clock,

@@ -54,6 +54,17 @@ class DrainScope(msgspec.Struct, frozen=True):
     resources: dict[str, tuple[str, ...]] = {}
 
 
+class UnleasedClaims(msgspec.Struct, frozen=True):
+    """The awaited claims of peers that had no lease; see `flip.reconciler.former_holders`.
+
+    :ivar claims: the ID, resource, system and datum of each.
+    :ivar stamps: by peer, the stamp of the last record that it published while it was reachable.
+    """
+
+    claims: tuple[tuple[str, ...], ...] = ()
+    stamps: dict[str, tuple[int, int]] = {}
+
+
 class _File(msgspec.Struct):
     """The file format. `voter` is the node whose grants are all here; None if uncertain."""
 
@@ -62,6 +73,7 @@ class _File(msgspec.Struct):
     grants: list[tuple[str, str, Grant]] = []  # system, datum, grant
     drain_scope: DrainScope | None = None
     roles: dict[str, Any] | None = None  # see `flip.reconciler.roles.RolesMemory`
+    unleased: UnleasedClaims = UnleasedClaims()
 
 
 class GrantStore:
@@ -72,7 +84,7 @@ class GrantStore:
     :param report: reports a one-time error to the operator.
     :param report_persistent: reports a persistent error; it is called repeatedly.
     :ivar voter: the node whose grants are all here; None if that is uncertain. After changing it,
-        `drained`, `drain_scope` or `roles`, wait for `durable`.
+        `drained`, `drain_scope`, `roles` or `unleased`, wait for `durable`.
     :ivar roles: the state of the systems that follow a primary, which is stored as it is.
     :ivar error: why the last write failed; None if it succeeded.
     :ivar doubtful: the data points whose grants on disk may differ from those in memory.
@@ -90,6 +102,7 @@ class GrantStore:
         self.drained: set[str] = set()
         self.drain_scope: DrainScope | None = None
         self.roles: dict[str, Any] | None = None
+        self.unleased = UnleasedClaims()
         self.error: str | None = None
         self.doubtful: set[Point] = set()
         self._grants: dict[Point, Grant] = {}
@@ -119,6 +132,7 @@ class GrantStore:
         self.drained = set(stored.drained)
         self.drain_scope = stored.drain_scope
         self.roles = stored.roles
+        self.unleased = stored.unleased
         self._enter({(system, datum): grant for system, datum, grant in stored.grants})
 
     def _read(self, drained: Collection[str]) -> _File:
@@ -226,6 +240,8 @@ class GrantStore:
             fields["drain_scope"] = msgspec.Raw(msgspec.json.encode(self.drain_scope))
         if self.roles is not None:
             fields["roles"] = msgspec.Raw(msgspec.json.encode(self.roles))
+        if self.unleased.claims:
+            fields["unleased"] = msgspec.Raw(msgspec.json.encode(self.unleased))
         content = _with_checksum(msgspec.json.encode(fields))
         self._dirty = False
         covered = frozenset(self.doubtful)

@@ -15,7 +15,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
-from flip.journal.grant_store import DrainScope, Grant, GrantStore, InThread, Point
+from flip.journal.grant_store import DrainScope, Grant, GrantStore, InThread, Point, UnleasedClaims
 from flip.journal.store import (
     DOWNS_KEPT,
     NOTHING,
@@ -226,15 +226,30 @@ class Journal:
 
     @property
     def unleased(self) -> tuple[tuple[str, ...], ...]:
-        """The last claims of failed peers that had no lease: ID, resource, system and datum."""
-        return self._contents.unleased
+        """The awaited claims of peers that had no lease: ID, resource, system and datum.
 
-    def remember_unleased(self, claims: Iterable[tuple[str, ...]]) -> None:
-        """Replace `unleased`."""
+        Both stores have them: the grant store survives a power failure, and earlier versions use
+        only the database.
+        """
+        return tuple(sorted({*self._contents.unleased, *self._grant_store.unleased.claims}))
+
+    @property
+    def unleased_stamps(self) -> Mapping[str, tuple[int, int]]:
+        """By peer in `unleased`, the stamp of its last record while it was reachable, if known."""
+        return self._grant_store.unleased.stamps
+
+    def remember_unleased(
+        self, claims: Iterable[tuple[str, ...]], stamps: Mapping[str, tuple[int, int]] | None = None
+    ) -> None:
+        """Replace `unleased` and `unleased_stamps`, and begin to make them durable."""
         claims = tuple(sorted(claims))
         if claims != self._contents.unleased:
             self._contents.unleased = claims
             self._writer.write(partial(Store.remember_unleased, claims=claims))
+        unleased = UnleasedClaims(claims, dict(stamps or {}))
+        if unleased != self._grant_store.unleased:
+            self._grant_store.unleased = unleased
+            self.durable()
 
     @property
     def slow_releases(self) -> Mapping[str, float]:

@@ -167,7 +167,7 @@ class Contents:
     :ivar trust: the quarantine records, by system.
     :ivar downs: the wall-clock times at which this node was voted down; unrelated to `down` hooks.
     :ivar drained: a copy of the grant store's drained systems, in case that file is lost.
-    :ivar unleased: the last claims of failed peers that had no lease: ID, resource, system, datum.
+    :ivar unleased: the awaited claims of peers that had no lease: ID, resource, system, datum.
     :ivar inherited_fences: each `watchdog_device` and lease with which an earlier version ran here;
         None until `Journal.inherit_fences` has been called.
     :ivar slow_releases: by system, the seconds of the longest release that outlasted its margin.

@@ -84,6 +84,7 @@ class GossipProtocol(DatagramProtocol):
         its updates have been merged.
     :ivar differing: the time since which each diverged peer's packets have carried a different
         digest.
+    :param barred: returns whether this node must neither send nor handle datagrams.
     :ivar traffic: counts of packets and bytes, by outcome.
     :ivar mute: if set, nothing is sent, and received packets are ignored.
     """
@@ -97,10 +98,12 @@ class GossipProtocol(DatagramProtocol):
         roster: Roster,
         dissemination: Dissemination,
         addresses: Mapping[str, Address],
+        barred: Callable[[], bool] = lambda: False,
     ) -> None:
         self.traffic: Counter[str] = Counter()
         self.answers: dict[type[Datagram], Answer] = {}
         self.mute = False
+        self._barred = barred
         self._clock = clock
         self._seal = seal
         self._roster = roster
@@ -128,7 +131,7 @@ class GossipProtocol(DatagramProtocol):
         except WireError as error:
             self.drop(error, addr)
             return
-        if self.mute:
+        if self.mute or self._barred():
             self.traffic["unheard"] += 1
             return
         self.traffic["received"] += 1
@@ -270,7 +273,7 @@ class GossipProtocol(DatagramProtocol):
 
     def _write(self, peer: str, message: Datagram) -> None:
         transport: IUDPTransport | None = self.transport
-        if transport is None or self.mute:
+        if transport is None or self.mute or self._barred():
             return
         packet = self._seal.seal(encode(message), Transport.UDP, peer)
         try:

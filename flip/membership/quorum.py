@@ -98,6 +98,7 @@ class QuorumTracker:
     :param seconds: the monotonic clock.
     :param witness: returns whether a witness recently replied to a ping sent since the given time;
         None without witnesses. A witness only breaks an exact tie.
+    :param barred: returns whether this starting node must have no quorum, whatever the evidence.
     :ivar has_quorum: the verdict of the last `judge`. The function of this name applies the same
         threshold to a supposed situation.
     :ivar last_direct_ack: only these acks count towards gaining quorum.
@@ -116,12 +117,14 @@ class QuorumTracker:
         grace: float,
         seconds: Callable[[], float],
         witness: Reached | None = None,
+        barred: Callable[[], bool] = lambda: False,
     ) -> None:
         self.round_trips = Durations()
         self.round_trip: dict[str, float] = {}
         self._roster = roster
         self._grace = grace
         self._seconds = seconds
+        self._barred = barred
         self._witness = witness
         # The epoch is the time before which evidence is stale.
         self.epoch = seconds()
@@ -276,7 +279,7 @@ class QuorumTracker:
         needed = self.needed(witnessed=self.witnessed(self.epoch))
         few_are_missing = len(self._out_of_reach) <= len(self._roster) - needed
         # Gaining quorum takes fresh acks; keeping it only takes few enough failed probes.
-        is_quorate = self._reaches_quorum(needed) and few_are_missing
+        is_quorate = self._reaches_quorum(needed) and few_are_missing and not self._barred()
         if is_quorate and not self.has_quorum:
             self._gain_quorum()
         elif self.has_quorum and not is_quorate:

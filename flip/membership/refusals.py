@@ -67,6 +67,7 @@ class Refusals:
 
     :param changed: called when an inquiry or a round begins, alters or ends a refusal.
     :param reached: returns whether a witness has answered, even if this node may not use it.
+    :param barred: returns whether this node must not contact its peers.
     :ivar starting: whether this node has yet to become ready, or to adopt resources.
     :ivar removed: the IDs of the nodes that were removed from the cluster, or are leaving it.
     """
@@ -80,6 +81,7 @@ class Refusals:
         quorum_tracker: QuorumTracker,
         changed: Callable[[], None],
         reached: Reached,
+        barred: Callable[[], bool] = lambda: False,
     ) -> None:
         self.starting = True
         self.removed: Collection[str] = ()
@@ -89,6 +91,7 @@ class Refusals:
         self._roster = roster
         self._quorum_tracker = quorum_tracker
         self._changed = changed
+        self._barred = barred
         self._witness_reached = reached
         self._reactions: dict[str, Reaction] = {}  # only of the peers that refuse; never YIELDS
         self._asked: dict[str, float] = {}  # by peer: the start of the latest inquiry
@@ -187,7 +190,7 @@ class Refusals:
         reachable = self._quorum_tracker.reachable
         if peer not in roster or peer in self.removed or peer in roster.confirmed:
             return False
-        if reachable.get(peer):
+        if reachable.get(peer) or self._barred():
             return False
         is_in_cluster = self._quorum_tracker.has_quorum and any(reachable.values())
         return not is_in_cluster or peer in self._opponents()

@@ -32,6 +32,7 @@ from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
 from flip.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
 from flip.membership.member import OPERATOR, PREVIOUS_RUN, State, voter_names
+from flip.membership.own_address import POLL, OwnAddress
 from flip.membership.own_record import OwnRecord
 from flip.membership.port import NodeSockets
 from flip.membership.quorum import QuorumTracker
@@ -42,6 +43,7 @@ from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
 from flip.observers import call_each
 from flip.process.memories import Memory, Parts
+from flip.timers import Timers
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
     CONFIG_SUMMARIES,
@@ -148,6 +150,7 @@ class Membership(Service):
     :param boot: the random boot ID of this run.
     :param raised: called with each new incarnation before it is published.
     :param echo: pings the witnesses, if any are configured.
+    :param is_local: returns whether this host has an IP address; see `OwnAddress`.
     :ivar health: how slow this node itself is; it is unrelated to health checks.
     :ivar own: the writer of this node's record.
     """
@@ -165,6 +168,7 @@ class Membership(Service):
         boot: int,
         raised: Callable[[int], None],
         echo: Echo | None = None,
+        is_local: Callable[[str], bool] | None = None,
     ) -> None:
         self.config = config
         self._active = ConfigHolder(config)  # shares `config` with detector and anti-entropy
@@ -174,13 +178,16 @@ class Membership(Service):
         self._quorum_observers: list[Callable[[], None]] = []
         self._duplicate_observers: list[Callable[[bool], None]] = []
         addresses = _addresses(config)
+        self._timers = Timers(reactor)
+        self.own_address = OwnAddress(self._active, is_local, lambda: self.refusals.starting)
+        barred = self.own_address.is_awaited
         self.health = Health(reactor.seconds)
         self.lag_monitor = LagMonitor(reactor, lag_period(config), self._late)
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)
         reached = self._has_usable_witness if self.witness else None
         self.quorum_tracker = QuorumTracker(
-            self.roster, config.ping_timeout, reactor.seconds, reached
+            self.roster, config.ping_timeout, reactor.seconds, reached, barred
         )
         self.refusals = Refusals(
             config,
@@ -190,12 +197,15 @@ class Membership(Service):
             self.quorum_tracker,
             changed=self.judge,
             reached=self._witness_replied,
+            barred=barred,
         )
         self.confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
         self._guests: tuple[str, ...] = ()
         self._dissemination = Dissemination(self.roster, self._room(config), rng)
-        self.protocol = GossipProtocol(reactor, seal, self.roster, self._dissemination, addresses)
+        self.protocol = GossipProtocol(
+            reactor, seal, self.roster, self._dissemination, addresses, barred
+        )
         self._exchange = Exchange(
             reactor,
             rng,
@@ -232,6 +242,7 @@ class Membership(Service):
             reachable=self.detector.expects_answer,
             learnt=self._synced,
             dropped=self.protocol.drop,
+            barred=barred,
         )
         self.sync.yields = self.refusals.yields_to
         self._sockets = NodeSockets(reactor, self.protocol, self.sync)
@@ -402,6 +413,7 @@ class Membership(Service):
 
     async def _stop(self) -> None:
         await maybeDeferred(super().stopService)
+        self._timers.stop()
         self.push.stop()
         self.lag_monitor.stop()
         self.detector.stop()
@@ -452,6 +464,8 @@ class Membership(Service):
 
     def judge(self) -> None:
         """Re-evaluate quorum and readiness, notify observers, and start any exchanges due."""
+        if self.running and self.own_address.is_awaited():
+            self._timers.ensure(POLL, self.judge)  # a single server has no probes that would do it
         had_quorum = self.quorum_tracker.has_quorum
         if self.quorum_tracker.judge():
             if self.quorum_tracker.has_quorum and not had_quorum:

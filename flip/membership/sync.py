@@ -74,6 +74,7 @@ class Sync(Factory):
     :param reachable: returns whether a member responds over UDP.
     :param learnt: called with the peer after a successful state exchange.
     :param dropped: called with the error and the source address of a rejected frame.
+    :param barred: returns whether this node must neither open nor accept connections.
     :ivar answers: the handler for consensus requests.
     :ivar yields: returns whether this starting node lets a peer break their tie with the witness;
         consensus responses carry the result (`flip.membership.refusals`).
@@ -96,6 +97,7 @@ class Sync(Factory):
         reachable: Callable[[str], bool | None],
         learnt: Callable[[str], None],
         dropped: Callable[[WireError, Address], None],
+        barred: Callable[[], bool] = lambda: False,
     ) -> None:
         self.answers: Callable[[str, ConsensusRequest], Deferred[ConsensusResponse]] | None = None
         self.yields: Callable[[str], bool] = lambda peer: False
@@ -111,6 +113,7 @@ class Sync(Factory):
         self._reachable = reachable
         self._learnt = learnt
         self._dropped = dropped
+        self._barred = barred
         self._exchanges: dict[str, Deferred[None]] = {}  # by peer: those that this node started
         self._accepted: dict[SyncProtocol, Address] = {}  # oldest first
         self._stopped = False
@@ -152,9 +155,9 @@ class Sync(Factory):
         self._stopped = False
 
     def buildProtocol(self, addr: IAddress | None) -> SyncProtocol | None:
-        """Accept a connection, unless stopped or at the connection limit."""
+        """Accept a connection, unless stopped, barred or at the connection limit."""
         address = getattr(addr, "host", "?"), getattr(addr, "port", 0)
-        if self._stopped or not self._make_room(address):
+        if self._stopped or self._barred() or not self._make_room(address):
             return None
         protocol = SyncProtocol(self._clock, self._seal)
         self._accepted[protocol] = address
@@ -256,6 +259,8 @@ class Sync(Factory):
 
     async def _round_trip(self, peer: str, message: SyncMessage) -> SyncMessage:
         """Send one request to `peer` and return its response."""
+        if self._barred():
+            raise SyncFailed("(this host does not have the node's own address)")
         address = self._addresses.get(peer) or self.guests.get(peer)
         if address is None:  # the peer joined in a revision that this node has not applied yet
             raise SyncFailed(f"({peer} is not in this node's active configuration)")

@@ -30,6 +30,7 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
         yield from node.units.alarms()
     yield from address_status.alarms(node)
     yield from lease_status.alarms(node)
+    yield from node.reconciler.former_holders.alarms()
     if node.journal.error:
         message = f"the state database is unreliable: {node.journal.error}"
         yield Alarm(AlarmCode.STATE_UNWRITABLE, message)
@@ -75,6 +76,8 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _membership(node: NodeParts) -> Iterator[Alarm]:
+    if (missing_address := node.membership.own_address.alarm) is not None:
+        yield missing_address
     for id in sorted(node.membership.roster.confirmed - {node.config.id}):
         message = f"an operator confirmed that {id} is down; this applies until {id} rejoins"
         yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)

@@ -47,8 +47,13 @@ KINDS: Mapping[str, str] = {
     AlarmCode.NOT_ELIGIBLE: "not-eligible",
     AlarmCode.HOOK_FAILED: "failed",
 }
-# The alarms of a node that its peers do not accept.
-IGNORED_BY_PEERS = (AlarmCode.NODE_REMOVED, AlarmCode.NODE_REJECTED, AlarmCode.KEY_REVOKED)
+# The alarms of a node that its peers do not accept, or do not hear.
+IGNORED_BY_PEERS = (
+    AlarmCode.NODE_REMOVED,
+    AlarmCode.NODE_REJECTED,
+    AlarmCode.KEY_REVOKED,
+    AlarmCode.SERVER_ADDRESS_MISSING,
+)
 # The alarms that lead those of their severity, in order. A node without gossip or quorum cannot
 # tell what its peers serve, so those causes come before the outages.
 FIRST: Sequence[str] = (

@@ -20,23 +20,27 @@ one, made with a lease. Only the old one blocks. A former holder passes through 
     follows and acts             a time   the same; after `REACTION`, held ones count as new too
     done                         -        none; it is deleted
 
-It is done once it follows and blocks nothing, has left, or is confirmed down. No timer runs: the
-stage is evaluated at each change of that peer, and of the configuration.
+It is done once it follows and blocks nothing, has left, or is confirmed down. The stage is
+evaluated at each change of that peer or of the configuration, and at each `review`.
+
+The journal has the blocking claims from the change on, because the next run cannot learn them if
+the peer has failed meanwhile.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from flip.alarms import Alarm, AlarmCode
 from flip.config import Config
 from flip.config.resources import ResourceSlot, exclusive_slots, slots
 from flip.journal.journal import Journal
-from flip.log import Logger
+from flip.log import Logger, few
 from flip.membership.roster import Change, Claims
 from flip.process.memories import Memory
 from flip.reconciler.cluster_view import Point, by_system
@@ -115,6 +119,7 @@ class FormerHolders:
                 holder = self._holders.setdefault(id, FormerHolder())
                 holder.possible.add(ResourceSlot(*slot))
                 holder.claimed.add(ResourceSlot(*slot))
+                holder.witnessed = journal.unleased_stamps.get(id)
         self._index()
 
     def memory(self) -> FormerHoldersMemory:
@@ -125,6 +130,7 @@ class FormerHolders:
         """Continue the previous run's waits, from which it derived those in the journal."""
         self._holders = {id: holder for id, holder in memory.holders.items() if id in self._roster}
         self._index()
+        self._store()  # that run may have been an earlier version, which stores less
 
     def switch(self, config: Config) -> None:
         """Apply a new configuration, which the roster already uses."""
@@ -188,24 +194,49 @@ class FormerHolders:
         awaited = self._holders if self._waits else {}  # without waits, nothing can be freed
         # `claimed` is replaced below, never changed in place, so these sets need no copy.
         claimed_before = {peer: holder.claimed for peer, holder in awaited.items()}
-        if id in self._holders:
+        is_holder = id in self._holders
+        if is_holder:
             self._update(id)
         self._follow_leases()  # after `_update`, which restores a failed peer's last known claims
-        if change.state_before.present and not change.state.present:
-            self._warn_of_absence(id)
         freed = self._freed_since(claimed_before)
         if not self._holders:
             self._waits = {}
-        if self._journal.unleased or not change.state.present:  # only failed peers are stored
+        if freed or is_holder:
             self._store()
         return freed
 
-    def _warn_of_absence(self, id: str) -> None:
-        """Log each system that remains blocked by a peer that is no longer present."""
+    def review(self) -> bool:
+        """Evaluate the reachable holders again; return whether a data point may now be free.
+
+        Call this periodically. A peer that has acquired a lease may publish nothing further, and
+        its stored claim would then block a run that starts much later.
+        """
+        if not self._waits:
+            return False
+        claimed_before = {id: holder.claimed for id, holder in self._holders.items()}
+        for id in claimed_before:
+            if self._tracker.reachable.get(id):
+                self._update(id)
+        freed = self._freed_since(claimed_before)
+        if not self._holders:
+            self._waits = {}
+        self._store()
+        return bool(freed)
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield an alarm for each failed peer that blocks a data point."""
+        for id in sorted(self._holders.keys() & self._roster.absent):
+            if systems := self._systems_blocked_by(id):
+                message = (
+                    f"{id} is down and may still serve resources of {few(systems)} without a lease,"
+                    " so this node neither acquires them nor grants a lease"
+                )
+                action = f"Start flip on {id}, or run 'flip confirm-down {id}' if its host is off"
+                yield Alarm(AlarmCode.FORMER_HOLDER_DOWN, message, id, action=action)
+
+    def _systems_blocked_by(self, id: str) -> list[str]:
         claimed = self._claimed(id)
-        blocked = {system for (system, _), formers in self._waits.items() if formers & claimed}
-        for system in sorted(blocked):
-            _log.warn("{system}: {text}", system=system, text=self._describe(id, "resources"))
+        return sorted({system for (system, _), formers in self._waits.items() if formers & claimed})
 
     def _freed_since(self, claimed_before: Mapping[str, set[ResourceSlot]]) -> list[Point]:
         """Return the data points that waited for a slot that a peer no longer claims."""
@@ -251,15 +282,16 @@ class FormerHolders:
                         holder.claimed = holder.claimed - formers
 
     def _store(self) -> None:
-        """Record the blocking claims of peers that have failed, until they are dropped."""
-        # A peer that has returned stays in the journal for as long as it blocks anything.
-        stored_peers = self._roster.absent.union(id for id, *_ in self._journal.unleased)
+        """Record the blocking claims for the next run."""
         blocking = set[ResourceSlot]().union(*self._waits.values())
-        self._journal.remember_unleased(
-            (id, *slot)
-            for id in stored_peers & self._holders.keys()
-            for slot in self._holders[id].claimed & blocking
-        )
+        claims: list[tuple[str, ...]] = []
+        stamps = {}
+        for id, holder in self._holders.items():
+            awaited = holder.claimed & blocking
+            claims += ((id, *slot) for slot in awaited)
+            if awaited and holder.witnessed is not None:
+                stamps[id] = holder.witnessed
+        self._journal.remember_unleased(claims, stamps)
 
     def concerns(self, system: str) -> bool:
         """Return whether any data point of a system may be blocked."""

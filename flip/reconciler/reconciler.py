@@ -370,7 +370,7 @@ class Reconciler:
         )
 
     def reconsider(self) -> None:
-        """Decide on every data point again, because the cluster view has a new summary (R7)."""
+        """Decide on every data point again, as after a new summary (R7) or the end of a wait."""
         self._mark_all()
 
     def reannounce(self) -> None:

@@ -48,7 +48,11 @@ class CohostTests(ClusterTestCase):
     def test_postponed_cleanup_runs_once_the_vip_has_left_the_host(self):
         description = system()
         description["servers"]["flip2"]["systems"] = ["ip"]
-        self.patch(SimulatedHost, "has_address", lambda host, ip: ip != "10.0.0.3")
+        self.patch(
+            SimulatedHost,
+            "has_address",
+            lambda host, ip: ip != "10.0.0.3" or ip == host._machine.address,
+        )
         world = self.cluster(description)
         world.start()
         world.run(3)

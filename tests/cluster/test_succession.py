@@ -4,12 +4,13 @@ import itertools
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
 
+from flip.journal.disk import REGISTER
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.method import Method
 from tests.cluster import change_sequences
 from tests.cluster.case import larger
-from tests.cluster.verdict_case import VerdictCase, codes
+from tests.cluster.verdict_case import VerdictCase, codes, troubles
 from tests.samples import sampled
 
 HOOK = 2.0  # seconds; within `hook_timeout` also for a group of two
@@ -228,10 +229,57 @@ class NewlyExclusiveTests(VerdictCase):
         world.start("n0")
         world.run_until(lambda: hosts(world) == ["n1"], 20)
 
+    def crash(self, world, damage=lambda disk: None):
+        """Kill all nodes at once, and start all but the holder again."""
+        for machine in world.machines.values():
+            machine.kill()
+        for id in world.others("n0"):
+            damage(world[id].disk)
+            world.start(id)
+
+    def test_wait_survives_a_crash_of_all_nodes_and_names_the_way_out(self):
+        world = self.releasing(["web"], servers=3)
+        self.crash(world)
+        self.assert_waits(world, "web")
+        for id in ("n1", "n2"):
+            remedies = {problem["code"]: problem["cure"] for problem in troubles(world, id)}
+            assert_that(remedies["former-holder-down"], contains_string("flip confirm-down n0"))
+        world["n0"].reboot()
+        world["n2"].running_node.parts.membership.confirm_down(["n0"])
+        world.run_until(lambda: hosts(world) == ["n1"], 10)
+        assert_that(world["n1"].running_node.journal.unleased, empty())
+
+    def test_wait_survives_in_either_store(self):
+        """A power failure loses database writes, and earlier versions use only the database."""
+        for damage in (
+            lambda disk: disk.database().execute("DELETE FROM facts WHERE name = 'unleased'"),
+            lambda disk: disk.saved.pop(REGISTER),
+        ):
+            world = self.releasing(servers=3)
+            self.crash(world, damage)
+            self.assert_waits(world)
+            world["n0"].failing.clear()
+            world.start("n0")
+            world.run_until(lambda world=world: hosts(world) == ["n1"], 20)
+
+    def test_stored_wait_is_dropped_although_the_holder_publishes_nothing_more(self):
+        """n2 is stopped while n0 releases and acquires again, so it only sees the new hold."""
+        changed = cluster([["x"]], servers=3, exclusive=True)
+        world = self.healthy(cluster([["x"]], servers=3), changed=changed)
+        world["n0"].hook_time = Uniform(HOOK, HOOK)
+        world.change(Method.APPLY, "changed")
+        world.run_until(lambda: world["n2"].running_node.journal.unleased, 5)
+        world["n2"].kill()
+        world.run(25)
+        world.start("n2")
+        world.run(12)
+        assert_that(world["n2"].running_node.journal.unleased, empty())
+
     def test_voters_deny_a_lease_to_a_node_that_forgot_the_holder(self):
         world = self.releasing()
         world["n0"].kill()
-        world["n1"].kill()  # before the verdict, at which it would have stored the wait
+        world["n1"].kill()
+        world["n1"].disk.lose()
         world.start("n1")
         world.run(60)
         assert_that(hosts(world), equal_to(["n0"]))
@@ -330,6 +378,11 @@ class NewlyExclusiveTests(VerdictCase):
         world.run(0.8)
         assert_that(membership.own.claims["ip"]["x"].name, equal_to("HELD"))
         world["n0"].kill()
+        self.assert_waits(world)
+        for id in world.others("n0"):  # each learns that record again from the others
+            world[id].reboot()
+            world.start(id)
+            world.run(4)
         self.assert_waits(world)
 
     def test_stopping_holder_is_exempt_from_the_lower_hook_timeout(self):

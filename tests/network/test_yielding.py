@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from hamcrest import assert_that, has_entries
+
 from tests.network.address_case import AddressTestCase
 from tests.network.lans import ARBITER, NEW, OLD, VIPS, PassiveLan
 from tests.required import require
@@ -47,3 +49,23 @@ class YieldingTests(AddressTestCase):
             pair.kill(OLD)
             pair.await_on(NEW, set(VIPS), LIMIT)
             pair.await_client_at(NEW)
+
+    def test_host_without_the_servers_address_gives_way_and_does_not_start_serving(self):
+        """The host still reaches the witness from a different address, like a copy of it."""
+        require("ping")
+        with PairLan() as pair:
+            host = pair.hosts[OLD]
+            own = f"{host.address}/24", "dev", host.interface
+            for setting in ("ip_nonlocal_bind", "conf/all/promote_secondaries"):
+                host.run("sh", "-c", f"echo 1 > /proc/sys/net/ipv4/{setting}")
+            host.run("ip", "addr", "add", "10.77.0.9/24", "dev", host.interface)
+            host.run("ip", "addr", "del", *own)
+            pair.await_on(OLD, set(), LIMIT)
+            pair.await_on(NEW, set(VIPS), LIMIT)
+            pair.kill(OLD)
+            pair.start(OLD)
+            pair.await_log(OLD, "[server-address-missing]", LIMIT)
+            pair.wait(lambda: pair.status(OLD)["witness"]["reached"], LIMIT, "the witness answers")
+            assert_that(pair.status(OLD), has_entries(in_touch=False))
+            host.run("ip", "addr", "add", *own)
+            pair.await_on(OLD, set(VIPS), LIMIT)

@@ -34,7 +34,9 @@ class FormerHoldersCase(SynchronousTestCase):
         self.roster = Roster("n0", PLAIN.servers, 2, {})
         self.tracker = SimpleNamespace(reachable={"n1": True}, last_direct_ack={})
         membership = SimpleNamespace(roster=self.roster, quorum_tracker=self.tracker)
-        journal = SimpleNamespace(unleased=(), remember_unleased=list)
+        journal = SimpleNamespace(
+            unleased=(), unleased_stamps={}, remember_unleased=lambda *_: None
+        )
         self.holders = FormerHolders(PLAIN, self.clock, membership, journal)
         self.roster.subscribe(self.holders.member_changed)
 
