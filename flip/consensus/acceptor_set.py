@@ -17,6 +17,7 @@ from flip.consensus.proposer import Members
 from flip.consensus.revision import Revision, decode, encode
 from flip.consensus.successors import forced_revision
 from flip.membership.roster import Roster
+from flip.wire.messages import active_revision
 
 
 class AcceptorSet:
@@ -65,11 +66,7 @@ class AcceptorSet:
 
     def _gossiped_number(self, id: str) -> int | None:
         """Return the number of a peer's active revision, or None if that is unknown."""
-        record = self._roster[id].record if id in self._roster else None
-        # A record has the number plus one, because 0 marks a version without revisions.
-        if record is None or record.revision == 0:
-            return None
-        return record.revision - 1
+        return active_revision(self._roster[id].record) if id in self._roster else None
 
     def is_latest(self) -> bool:
         """Return whether no peer is known to run a later revision than the committed one."""

@@ -16,7 +16,13 @@ from flip.errors import FlipError
 from flip.log import Logger
 from flip.membership.service import Membership
 from flip.wire.forecast import Forecast
-from flip.wire.messages import ConsensusRequest, ConsensusResponse, RequestType, Unservable
+from flip.wire.messages import (
+    ConsensusRequest,
+    ConsensusResponse,
+    RequestType,
+    Unservable,
+    encode_revision,
+)
 from flip.wire.seal import stretch
 
 REMOVED = Alarm(AlarmCode.NODE_REMOVED, "this node was removed from the cluster")
@@ -160,8 +166,7 @@ class RevisionApplier:
                 self.alarm = None
                 self._applied = document
                 self._acceptor_set.active = revision.number
-                # A record has the number plus one; 0 marks a version without revisions.
-                self._membership.own.amend(revision=revision.number + 1)
+                self._membership.own.amend(revision=encode_revision(revision.number))
         finally:
             self._running = False
 

@@ -48,7 +48,7 @@ from flip.exclusive.lease import majority
 from flip.log import Logger
 from flip.membership.roster import Roster
 from flip.membership.service import Membership
-from flip.wire.messages import ConsensusResponse, Record, RequestType
+from flip.wire.messages import ConsensusResponse, Record, RequestType, active_revision
 
 PING_CHECKS = 20  # times that `diagnose` looks for an ack
 PING_PAUSE = 0.05  # seconds between them
@@ -171,8 +171,9 @@ class Founders:
     async def _ask(self, id: str) -> None:
         record = self._roster[id].record
         assert record is not None
-        answer = (await self._poll([id])).get(id) if record.revision else None
-        if record.revision == 0 or (answer is not None and self._deviates(record, answer)):
+        is_too_old = active_revision(record) is None
+        answer = None if is_too_old else (await self._poll([id])).get(id)
+        if is_too_old or (answer is not None and self._deviates(record, answer)):
             # The operator edits each node's file separately. Without founders, a majority can no
             # longer commit its own file, which would discard the edit on this peer.
             self._store(founders={}, founded="")
@@ -291,7 +292,7 @@ def _members_without_founders(
 def _require_revisions(roster: Roster) -> None:
     """Raise `NoFirstRevision` if a present member runs a version without revisions."""
     records = (member.record for member in roster if roster.present(member.id))
-    old = [record.member for record in records if record is not None and record.revision == 0]
+    old = [record.member for record in records if record and active_revision(record) is None]
     if old:
         raise NoFirstRevision(f"{', '.join(old)}: flip version too old; upgrade it first")
 

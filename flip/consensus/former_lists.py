@@ -14,6 +14,7 @@ from twisted.internet.defer import Deferred
 from flip.consensus.history import RevisionHistory
 from flip.log import Logger
 from flip.membership.roster import Change, Roster
+from flip.wire.messages import active_revision
 
 _log = Logger()
 
@@ -47,8 +48,8 @@ class FormerLists:
         lacks_lists = roster[change.member].missing
         if not lacks_lists:
             return
-        # A record has the number plus one. The first revision has the file that all nodes ran.
-        number = max(record.revision - 1, 1)
+        # The first revision has the file that all nodes ran.
+        number = active_revision(record) or 1
         if number < self._active() and number not in self._tried:
             self._tried.add(number)
             Deferred.fromCoroutine(self._supply(number)).addErrback(

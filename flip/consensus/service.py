@@ -63,7 +63,14 @@ from flip.membership.repeat import repeating
 from flip.membership.roster import Change
 from flip.membership.service import Membership
 from flip.observers import isolated
-from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
+from flip.wire.messages import (
+    Ballot,
+    ConsensusRequest,
+    ConsensusResponse,
+    RequestType,
+    active_revision,
+    encode_revision,
+)
 
 TICK = 1.0  # seconds between checks for outstanding steps
 FETCH_DELAY = 0.1  # seconds; the longest random delay before fetching a later revision
@@ -280,8 +287,7 @@ class ConsensusService:
     def start(self) -> None:
         """Start answering consensus requests and running the periodic maintenance."""
         self._membership.sync.answers = self._answer
-        # A record has the number plus one; 0 marks a version without revisions.
-        self._membership.own.amend(revision=self.acceptor_set.active + 1)
+        self._membership.own.amend(revision=encode_revision(self.acceptor_set.active))
         self._membership.roster.subscribe(self._heard)
         self._loop.start(TICK * self._rng.uniform(0.8, 1.2), now=False)  # nodes tick out of step
         self._applier.start()
@@ -530,13 +536,10 @@ class ConsensusService:
 
     def _heard(self, change: Change) -> None:
         """Fetch a later revision if a peer's record shows one."""
-        record = change.record
         if self._loop.running:
             self.founders.heard(change.member)
-        if record is None or self._fetching:
-            return
-        peer_number = record.revision - 1  # a record has the number plus one
-        if peer_number > self.number:
+        peer_number = active_revision(change.record) or 0
+        if peer_number > self.number and not self._fetching:
             self._fetching = True
             self._clock.callLater(self._rng.uniform(0, FETCH_DELAY), self._fetch, change.member)
 

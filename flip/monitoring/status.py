@@ -42,7 +42,7 @@ from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, check_penalty, displayed_standing, refined
 from flip.wire.impairments import reported
-from flip.wire.messages import Record, RestartState, Status
+from flip.wire.messages import Record, RestartState, Status, active_revision
 from flip.wire.roles import role_report
 
 EVENTS = 20  # recent events in the document
@@ -312,8 +312,7 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
             "error": _sync_error(node, member.id),
         },
         "config": _compare(record, node.config.digest),
-        # A record has the active revision plus one, or 0 in a version without revisions.
-        "revision": max(record.revision - 1, 0) if record else None,
+        "revision": (active_revision(record) or 0) if record else None,
         "claims_known": is_me or member.claims is not None,
         "paused": bool(node.reconciler.pauses) if is_me else reported(record).paused,
         # The local record lags until the reconciliation pass ends, so use the live claims.

@@ -30,7 +30,7 @@ from flip.reconciler.mismatch_states import (
 )
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.files import file_report
-from flip.wire.messages import Record
+from flip.wire.messages import Record, active_revision
 
 Rank = tuple[int, bytes]  # the version and digest of a configuration
 
@@ -134,14 +134,12 @@ class ConfigRanks:
         """Return the number of a node's active revision; 0 if it runs a file, or is unknown."""
         if id == self._roster.me:
             return self._config.revision
-        record = self._roster[id].record
-        # A record has the number plus one, or 0 if the node does not use revisions.
-        return max(record.revision - 1, 0) if record else 0
+        return active_revision(self._roster[id].record) or 0
 
     def lacks_revision(self, id: str) -> bool:
         """Return whether a peer still runs its file, although it could run this node's revision."""
         record = self._roster[id].record
-        if record is None or not record.revision:
+        if record is None or active_revision(record) is None:
             return False
         return record.config_version < ABOVE_FILES <= self._config.config_version
 

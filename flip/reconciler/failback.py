@@ -49,7 +49,7 @@ from flip.reconciler.eligibility import Eligibility
 from flip.reconciler.membership import ClusterMembership
 from flip.wire.claims import Phase
 from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
-from flip.wire.messages import Status
+from flip.wire.messages import Status, active_revision
 
 SOON = 5.0  # seconds; a preview treats a wait that ends within this time as ended
 
@@ -465,10 +465,7 @@ class Failback:
         """Return whether a peer has a later revision; a new `failback` keeps the same digest."""
         roster = self._membership.roster
         records = (roster[id].record for id in roster.others if roster.present(id))
-        # A record has the number of the revision plus one.
-        return any(
-            record is not None and record.revision > self._revision + 1 for record in records
-        )
+        return any((active_revision(record) or 0) > self._revision for record in records)
 
     def _peers(
         self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState

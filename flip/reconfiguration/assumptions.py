@@ -27,7 +27,7 @@ from flip.wire.eligibility import (
     state_without_setting,
 )
 from flip.wire.forecast import Forecast, Impediment, Outlook
-from flip.wire.messages import Record, Unservable
+from flip.wire.messages import Record, Unservable, active_revision
 
 SILENT = "did not answer"
 OBJECTING = "cannot use the configuration"
@@ -190,4 +190,4 @@ def _with_reports(outlook: Outlook, system: System, reports: Sequence[Unservable
 
 def can_answer(record: Record | None) -> bool:
     """Return whether a member's version takes part in reviews; true if it is unknown."""
-    return record is None or record.revision > 0  # 0 marks a version without revisions
+    return record is None or active_revision(record) is not None

@@ -41,7 +41,7 @@ from flip.reconfiguration.config_commands import (
 from flip.reconfiguration.move_edit import Selection, edit, owners, select
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause, is_silent
-from flip.wire.messages import MANUAL_FAILBACK, Record
+from flip.wire.messages import MANUAL_FAILBACK, Record, active_revision
 from flip.wire.roles import role_report
 
 ATTEMPTS = 3  # while concurrent changes come first
@@ -352,8 +352,7 @@ def _why_failed(
     if (reason := obstacle(node, name, target, begun=True)) is not None:
         return reason
     record = node.membership.roster[target].record
-    # A record has the number of its active revision plus one.
-    lacks_revision = record is not None and record.revision - 1 < revision
+    lacks_revision = record is not None and (active_revision(record) or 0) < revision
     late = waited > ROLLOUT and lacks_revision
     if late and target in node.reconciler.cluster_view.ranks.behind():
         return f"{target} cannot serve {name}: {OUTDATED}."

@@ -72,7 +72,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     :ivar protocol: the newest protocol version that the member supports.
     :ivar standings: the state for each of `ineligible`, and penalties (`flip.wire.eligibility`).
     :ivar revision: the number of the member's active revision plus one; 1 if it has none yet, 0 if
-        it does not use revisions.
+        it does not use revisions. Read it with `active_revision`.
     :ivar restart: a `RestartState`.
     :ivar impairments: encoded by `flip.wire.impairments`.
 
@@ -126,6 +126,21 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
             self.ineligible,
             self.protocol,
         )
+
+
+def encode_revision(number: int) -> int:
+    """Return `Record.revision` for the number of an active revision, or for 0 before the first."""
+    return number + 1
+
+
+def active_revision(record: Record | None) -> int | None:
+    """Return the number of a member's active revision, which is 0 while it runs its file.
+
+    :returns: None without a record, or if the member's version does not use revisions.
+    """
+    if record is None or record.revision == 0:
+        return None
+    return record.revision - 1
 
 
 class Update(msgspec.Struct, array_like=True, frozen=True, gc=False):
