@@ -722,10 +722,15 @@ flip.consensus.paxos
     unwritten flip.consensus.acceptor.log_write_failure
 flip.consensus.proposer
     silent ignore_no_response
+flip.consensus.revision
+    Fence Barrier
 flip.consensus.service
     BEAT TICK
     ConsensusService.page state
     ConsensusService.trouble problem
+    FENCE_PAUSE BARRIER_PAUSE
+    FENCE_POLLS BARRIER_POLLS
+    FenceWatch BarrierWatch
     HASTE FETCH_DELAY
 flip.control.causes
     Causes MoveCauses

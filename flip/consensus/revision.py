@@ -1,7 +1,7 @@
 """A revision of the cluster's configuration: the desired settings and the progress to them.
 
-A *file* is the JSON value of a configuration file, and a *document* an encoded revision. A `Fence`
-is a barrier between old and new leases, and is unrelated to a system's `fence` setting.
+A *file* is the JSON value of a configuration file, and a *document* an encoded revision. The names
+`fences` and `fenced` refer to lease barriers, and are unrelated to a system's `fence` setting.
 
 A server passes through these states, each in a revision of its own:
 
@@ -49,7 +49,7 @@ WITHDRAWN = 20_000  # the number of values that a revision lists as given up
 Values = Mapping[str, Any]  # a file's JSON
 
 
-class Fence(msgspec.Struct, frozen=True, omit_defaults=True):
+class Barrier(msgspec.Struct, frozen=True, omit_defaults=True):
     """Resources that have left exclusive data points; see `flip.consensus.successors`.
 
     :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
@@ -91,7 +91,7 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar revoked: every key that the cluster has stopped accepting, oldest first.
     :ivar lost: the addresses of members that a forced reconfiguration has excluded. They may have
         continued on their own, so the cluster keeps looking for them.
-    :ivar fences: those that have not been lifted yet. `fenced` has the data points they block.
+    :ivar fences: the barriers that are not lifted yet. `fenced` has the data points they block.
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
         that last did so, so that a late reload cannot bring them back. Older nodes drop it.
     :ivar moves: how many of the latest changes of the file in a row were made by `flip move`, or
@@ -113,7 +113,7 @@ class Revision(msgspec.Struct, frozen=True):
     files: tuple[str, ...] = ()
     revoked: tuple[str, ...] = ()
     lost: dict[str, tuple[str, int]] = {}
-    fences: tuple[Fence, ...] = ()
+    fences: tuple[Barrier, ...] = ()
     withdrawn: dict[str, int] = {}
     moves: int = 0
     failbacks: tuple[ManualFailback, ...] = ()
@@ -136,8 +136,8 @@ class Revision(msgspec.Struct, frozen=True):
 
     @property
     def fenced(self) -> dict[str, frozenset[str]]:
-        """Per system, the data points that a fence blocks."""
-        points = [point for fence in self.fences for point in fence.blocked]
+        """Per system, the data points that a barrier blocks."""
+        points = [point for barrier in self.fences for point in barrier.blocked]
         names = {name for name, _ in points}
         return {name: frozenset(id for system, id in points if system == name) for name in names}
 

@@ -16,7 +16,7 @@ unrelated to Paxos's ACCEPT. The *coordinator* is the first present member.
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -27,18 +27,18 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.alarms import Alarm
-from flip.config.build import layout
 from flip.consensus.acceptor import log_write_failure, new_request
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
+from flip.consensus.barriers import BarrierWatch
 from flip.consensus.base import base_of, carried_over, describe_divergence, has_diverged, reflected
 from flip.consensus.bootstrap import Founders, diagnose, first_acceptors, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
 from flip.consensus.paxos import Paxos
 from flip.consensus.proposer import Decision, Members, Outcome, ignore_no_response
 from flip.consensus.revision import (
-    Fence,
+    Barrier,
     Revision,
     Values,
     check_size,
@@ -57,7 +57,6 @@ from flip.consensus.successors import (
 )
 from flip.consensus.transfers import FailedTransfers
 from flip.errors import CannotAgree, ConfigError, NoFirstRevision
-from flip.exclusive.lease import kept, majority
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
@@ -75,8 +74,8 @@ from flip.wire.messages import (
 TICK = 1.0  # seconds between checks for outstanding steps
 FETCH_DELAY = 0.1  # seconds; the longest random delay before fetching a later revision
 RELEASE_TIME = 2.0  # seconds for a returned node to learn the revision and release
-FENCE_POLLS = 20  # per tick, while a fence leaves a resource without an owner
-FENCE_PAUSE = 0.05  # seconds between those polls
+BARRIER_POLLS = 20  # per tick, while a barrier leaves a resource without an owner
+BARRIER_PAUSE = 0.05  # seconds between those polls
 
 Amend = Callable[[Revision, bytes], Revision | None]  # see `ConsensusService.change`
 
@@ -126,93 +125,6 @@ def _members_may_leave(now: Revision, acceptor_set: AcceptorSet) -> bool:
     """
     away = {*acceptor_set.behind(now.wanted), *(now.wanted.keys() - now.members.keys())}
     return 2 * len(away) < len(now.wanted)
-
-
-class FenceWatch:
-    """Decides when a fence can be lifted.
-
-    A fence blocks a resource's new data point while a lease on its old one may exist. Either of two
-    proofs that none does is enough:
-
-    - `released`: every possible owner says so. This is quick, but needs all of them.
-    - `expired`, and then `ended`. Too few voters still run the old revision to renew a lease, and
-      the time for which they keep a grant has passed since. With a watchdog device, voters prolong
-      a lease until it is released (E13), so too few must be left that may still do that.
-
-    In a response, `released` is the node's revision number once it holds and grants nothing under
-    an earlier one, and otherwise 0. A voter that is no longer a member is not counted.
-
-    :param poll: asks nodes for their state.
-    """
-
-    def __init__(
-        self,
-        acceptor_set: AcceptorSet,
-        now: Callable[[], float],
-        poll: Callable[[Iterable[str]], Awaitable[Mapping[str, ConsensusResponse]]],
-    ) -> None:
-        self._acceptor_set = acceptor_set
-        self._now = now
-        self._poll = poll
-        self._unrenewable: dict[Fence, float] = {}  # since when the old leases cannot be renewed
-
-    def expired(self, revision: Revision) -> list[Fence]:
-        """Return the fences whose old leases have all run out.
-
-        The time counts from the first call that finds a fence's leases unrenewable.
-        """
-        now = self._now()
-        self._unrenewable = {
-            fence: self._unrenewable.get(fence, now)
-            for fence in revision.fences
-            if fence in self._unrenewable or not self._renewable(fence, revision)
-        }
-        return [
-            fence for fence, since in self._unrenewable.items() if now >= since + kept(fence.lease)
-        ]
-
-    async def ended(self, expired: list[Fence], revision: Revision) -> list[Fence]:
-        """Return the `expired` fences whose old leases too few voters may be prolonging (E13)."""
-        voters = sorted({id for fence in expired if fence.prolonged for id in fence.voters})
-        answers = await self._poll(filter(self._acceptor_set.present, voters)) if voters else {}
-
-        def prolonging(fence: Fence) -> int:
-            """Count the remaining voters that have not reported the end of the old grants."""
-            done = {id for id, answer in answers.items() if answer.released >= fence.since}
-            return sum(id in revision.members and id not in done for id in fence.voters)
-
-        return [
-            fence
-            for fence in expired
-            if not fence.prolonged or prolonging(fence) < _smallest_quorum(fence, revision)
-        ]
-
-    def _renewable(self, fence: Fence, revision: Revision) -> bool:
-        """Return whether a majority of the old voters may still run an earlier revision."""
-        voters = (id for id in fence.voters if id in revision.members)
-        behind = [id for id in voters if not self._acceptor_set.has_applied(id, fence.since)]
-        return len(behind) >= majority(len(fence.voters))
-
-    async def released(self, revision: Revision) -> list[Fence]:
-        """Return the fences whose resources every possible owner reports as released."""
-        fences = [
-            fence for fence in revision.fences if all(map(self._acceptor_set.present, fence.owners))
-        ]
-        answers = await self._poll(sorted({id for fence in fences for id in fence.owners}))
-        return [
-            fence
-            for fence in fences
-            if all(id in answers and answers[id].released >= fence.since for id in fence.owners)
-        ]
-
-
-def _smallest_quorum(fence: Fence, revision: Revision) -> int:
-    """Return how few voters can prolong an old lease; its holder may follow a shorter list now."""
-    count = len(fence.voters)
-    system = layout(revision.cluster_settings()).systems.get(fence.system)
-    if system is not None and system.exclusive:
-        count = min(count, len(system.voters))
-    return majority(count)
 
 
 class ConsensusService:
@@ -280,7 +192,7 @@ class ConsensusService:
             met=self._met,
             transfers=self.transfers,
         )
-        self._fences = FenceWatch(acceptor_set, clock.seconds, paxos.poll)
+        self._barriers = BarrierWatch(acceptor_set, clock.seconds, paxos.poll)
         self.founders = Founders(acceptor_store, membership.roster, paxos.poll, self._own_answer)
         self._loop = repeating(clock, self._tick, "consensus maintenance")
 
@@ -561,7 +473,7 @@ class ConsensusService:
         self.acceptor_set.disks.clear()  # a node without a vote in this revision asks again
         self._applier.catch_up()
         if decode(document).fenced:  # resources are unserved, so do not wait for the next tick
-            self._clock.callLater(FENCE_PAUSE, self._advance)
+            self._clock.callLater(BARRIER_PAUSE, self._advance)
 
     def _tick(self) -> None:
         self._applier.catch_up()
@@ -602,28 +514,28 @@ class ConsensusService:
         if step is not None:
             self._begin(self._decide(predecessor, step))
         elif decode(predecessor).fences:
-            self._begin(self._lift_fences(predecessor))
+            self._begin(self._lift_barriers(predecessor))
 
-    async def _lift_fences(self, predecessor: bytes) -> None:
-        """Commit a revision without the fences whose old leases have ended or been released."""
+    async def _lift_barriers(self, predecessor: bytes) -> None:
+        """Commit a revision without the barriers whose old leases have ended or been released."""
         revision = decode(predecessor)
-        lifted = await self._fences.ended(self._fences.expired(revision), revision)
+        lifted = await self._barriers.ended(self._barriers.expired(revision), revision)
         if self.acceptor_set.coordinator(revision) == self._me:
-            # Any member lifts an ended fence, but only one polls the owners for an early release.
+            # Any member lifts an ended barrier, but only one polls the owners for an early release.
             lifted = lifted or await self._await_release(revision, predecessor)
         if lifted:
             await self._decide(predecessor, partial(without_fences, revision, predecessor, lifted))
 
-    async def _await_release(self, revision: Revision, predecessor: bytes) -> list[Fence]:
-        """Poll the owners until they have released the resources of a fence; return such fences."""
+    async def _await_release(self, revision: Revision, predecessor: bytes) -> list[Barrier]:
+        """Poll the owners until they have released what some barriers await; return those."""
         blocks_data_points = bool(revision.fenced)  # then resources are unserved meanwhile
-        polls = FENCE_POLLS if blocks_data_points else 1
+        polls = BARRIER_POLLS if blocks_data_points else 1
         for _ in range(polls):
-            if released := await self._fences.released(revision):
+            if released := await self._barriers.released(revision):
                 return released
             if not self._loop.running or predecessor != self.predecessor:
                 break
-            await deferLater(self._clock, FENCE_PAUSE)
+            await deferLater(self._clock, BARRIER_PAUSE)
         return []
 
     def _begin(self, step: Coroutine[Any, Any, object]) -> None:

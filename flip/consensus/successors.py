@@ -3,12 +3,12 @@
 Throughout, `before` is a revision, `document` its encoding, and `now` the successor being built.
 `flip.consensus.revision` draws the states of a server, and lists the phases of a key rotation.
 
-A *fence* keeps a resource exclusive while it moves to a different data point. Leases are granted
+A *barrier* keeps a resource exclusive while it moves to a different data point. Leases are granted
 per system and data point, so a renamed, moved, regrouped or re-added resource would get a second
 lease beside the old one. The revision that takes a resource out of an exclusive data point
-therefore records a fence. Until a later revision lifts it, voters grant neither the old data point
-nor any that has gained the resource. docs/internals/leases.md has the argument. This is unrelated
-to a system's `fence` setting, which arms a watchdog device.
+therefore records a barrier, in its field `fences`. Until a later revision lifts it, voters grant
+neither the old data point nor any that has gained the resource. docs/internals/leases.md has the
+argument.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from flip.config.values import ERA, ManualFailback
 from flip.consensus.revision import (
     REMEMBERED,
     WITHDRAWN,
-    Fence,
+    Barrier,
     Revision,
     Values,
     check_whole,
@@ -38,24 +38,24 @@ from flip.consensus.revision import (
 )
 
 
-def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
-    """Return the fences of `now`, a revision that replaces the file of `before`."""
+def fences_after(before: Revision, now: Revision) -> tuple[Barrier, ...]:
+    """Return the barriers of `now`, a revision that replaces the file of `before`."""
     # A slot is one resource in one data point of an exclusive system.
     old = exclusive_slots(layout(before.file).systems)
     new = exclusive_slots(layout(now.file).systems)
     vacated: dict[str, list[ResourceSlot]] = {}  # by system
     for slot in sorted(old - new):
         vacated.setdefault(slot.system, []).append(slot)
-    fences = [*before.fences]
+    barriers = [*before.fences]
     if vacated:
         # What the members run. It lacks a system whose servers have all yet to join; no node can
-        # hold a lease in that one, so it needs no fence.
+        # hold a lease in that one, so it needs no barrier.
         servers, systems = layout(before.cluster_settings())
         # Only a data point that is still exclusive could be granted, and so has to be blocked.
         remaining = {(slot.system, slot.datum) for slot in new}
         for name in vacated.keys() & systems.keys():
-            fences.append(
-                Fence(
+            barriers.append(
+                Barrier(
                     since=now.number,
                     system=name,
                     lease=systems[name].lease,
@@ -69,15 +69,15 @@ def fences_after(before: Revision, now: Revision) -> tuple[Fence, ...]:
                     prolonged=systems[name].fence is not None,  # a watchdog device (E13)
                 )
             )
-    fences.sort(key=lambda fence: (fence.since, fence.system))
-    return tuple(_blocking(fence, new - old) for fence in fences)
+    barriers.sort(key=lambda barrier: (barrier.since, barrier.system))
+    return tuple(_blocking(barrier, new - old) for barrier in barriers)
 
 
-def _blocking(fence: Fence, gained: Iterable[ResourceSlot]) -> Fence:
-    """Return a fence that also blocks the data points that have gained one of its resources."""
-    resources = {*fence.resources}
+def _blocking(barrier: Barrier, gained: Iterable[ResourceSlot]) -> Barrier:
+    """Return a barrier that also blocks the data points that have gained one of its resources."""
+    resources = {*barrier.resources}
     blocked = _points(slot for slot in gained if slot.resource in resources)
-    return replace(fence, blocked=tuple(sorted({*fence.blocked, *blocked})))
+    return replace(barrier, blocked=tuple(sorted({*barrier.blocked, *blocked})))
 
 
 def _points(slots: Iterable[ResourceSlot]) -> tuple[tuple[str, str], ...]:
@@ -237,10 +237,12 @@ def without_old_key(before: Revision, document: bytes) -> Revision:
     return after(before, document, old_key="", file=file, files=files[-REMEMBERED:])
 
 
-def without_fences(before: Revision, document: bytes, lifted: Collection[Fence]) -> Revision:
-    """Lift fences whose resources no node still holds under the old leases."""
+def without_fences(before: Revision, document: bytes, lifted: Collection[Barrier]) -> Revision:
+    """Lift barriers whose resources no node still holds under the old leases."""
     return after(
-        before, document, fences=tuple(fence for fence in before.fences if fence not in lifted)
+        before,
+        document,
+        fences=tuple(barrier for barrier in before.fences if barrier not in lifted),
     )
 
 

@@ -54,8 +54,8 @@ def longer_leases(
 ) -> Iterator[ValidationIssue]:
     """Yield a voter's reasons why a change must wait for a lease that outlasts the configured one.
 
-    A fence and a change of voters wait only for the lease of `before` (E14). An earlier one may be
-    longer, or may still be renewed for a watchdog device that `before` no longer has (E13).
+    A barrier and a change of voters wait only for the lease of `before` (E14). An earlier one may
+    be longer, or may still be renewed for a watchdog device that `before` no longer has (E13).
     """
     prolonged = {name for name, _ in voter.outgoing(now)}
     for name, former in before.systems.items():

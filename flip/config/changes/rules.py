@@ -49,7 +49,7 @@ def split_voters(before: Config, after: Config) -> Iterator[ValidationIssue]:
 def moved_exclusive(before: Config, after: Config) -> Iterator[ValidationIssue]:
     """Yield an error for each exclusive data point that gains a resource from a different one.
 
-    Only a revision can fence the old lease, so nodes must not make such a change one by one.
+    Only a revision can record a lease barrier, so nodes must not make such a change one by one.
     """
     old = exclusive_slots(before.systems)
     new = exclusive_slots(after.systems)
