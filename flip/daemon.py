@@ -42,6 +42,7 @@ from flip.consensus.active_config import ActiveConfig
 from flip.consensus.history import REVISIONS, RevisionHistory
 from flip.consensus.host import LocalHost
 from flip.control.commands import commands
+from flip.control.postponement import Postponement
 from flip.control.server import Command, ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import BAD_CONFIGURATION, FlipError
@@ -119,6 +120,7 @@ class Daemon(MultiService):
         self._reporter = SystemdReporter(reactor, self._systemd)
         self._prepared = False  # whether `privilegedStartService` has run
         self._restarting = False
+        self._signalled_reload: Postponement | None = None
         self._started = started
         self._realtime_denial: str | None = None  # why real-time priority was denied
         self._state_dir = config.state_dir
@@ -297,9 +299,18 @@ class Daemon(MultiService):
                 "reload failed; keeping the old configuration: {error}", error=summary(error)
             )
 
-        self.node.file_watch.reload().addErrback(refused).addErrback(
+        self._abandon_signalled_reload()
+        self._signalled_reload = Postponement(
+            self._reactor, lambda text: _log.info("the reload is {text}", text=text)
+        )
+        reloading = self._signalled_reload.run(self.node.file_watch.reload)
+        reloading.addErrback(refused).addErrback(
             lambda failure: _log.failure("unexpected error while reloading", failure)
         )
+
+    def _abandon_signalled_reload(self) -> None:
+        if self._signalled_reload is not None:
+            self._signalled_reload.stop()
 
     async def _before_switch(self, loaded: ActiveConfig) -> None:
         """Wait for the disks to which `_switching` writes in the event loop."""
@@ -326,6 +337,7 @@ class Daemon(MultiService):
     def stopService(self) -> Deferred[None]:
         """Shut down gracefully."""
         self._signals.leaving()
+        self._abandon_signalled_reload()
         self._reporter.stopping(restarting=self._restarting)
         # Twisted ignores the result of this Deferred, so log a failure here.
         return Deferred.fromCoroutine(self._stop()).addErrback(

@@ -199,6 +199,28 @@ class CannotAgree(FlipError):
     """The change was not committed."""
 
 
+class StopInProgress(CannotAgree):
+    """Nothing was changed: an earlier change is still stopping a fenced resource.
+
+    :ivar awaited: what has to happen first, as the object of "waiting for".
+    :ivar patience: the seconds for which it makes sense to wait for that; may be infinite.
+    :ivar lease_patience: the same for the `LeasesPending` that may follow the stop.
+    """
+
+    def __init__(self, details: str, awaited: str, patience: float, lease_patience: float) -> None:
+        super().__init__(details)
+        self.awaited = awaited
+        self.patience = patience
+        self.lease_patience = lease_patience
+
+
+class LeasesPending(CannotAgree):
+    """The change was not committed.
+
+    Its only obstacle is that leases from before the previous change may still be valid.
+    """
+
+
 class NoFirstRevision(CannotAgree):
     """The first revision cannot be committed."""
 

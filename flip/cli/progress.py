@@ -1,4 +1,4 @@
-"""Waiting for a handover that a command has begun.
+"""The progress of a command that waits, usually for a handover that it has begun.
 
 `flip move` and `flip drain --wait` poll the node with `follow`. The wait ends when the resources
 are served, when the handover fails, or when its state has been unknown for `PATIENCE` seconds.
@@ -7,6 +7,7 @@ are served, when the handover fails, or when its state has been unknown for `PAT
 from __future__ import annotations
 
 import math
+import sys
 import time
 from collections.abc import Callable
 from typing import Any
@@ -22,6 +23,11 @@ PATIENCE = 30.0  # seconds for which the node may be silent or without quorum, a
 # A `text`, and a `state`: "moving", or a key of `EXIT_STATUSES`. A move may also have the number of
 # `steps` that remain, and the `allowance` in seconds for one of them.
 Progress = dict[str, Any]
+
+
+def print_wait(command: str, text: str) -> None:
+    """Print what the node has postponed a request for, apart from the command's output."""
+    print(f"flip {command}: {escape_line(text)}", file=sys.stderr, flush=True)
 
 
 def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) -> Progress:

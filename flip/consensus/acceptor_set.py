@@ -10,7 +10,7 @@ applied it. Peers gossip the number of their active revision.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.proposer import Members
@@ -42,6 +42,11 @@ class AcceptorSet:
     def disk(self) -> str:
         """The identity of this node's storage."""
         return self._acceptor_store.state.disk
+
+    @property
+    def confirmed_down(self) -> Set[str]:
+        """The members that an operator has confirmed down."""
+        return self._roster.confirmed
 
     def present(self, id: str) -> bool:
         """Return whether a node is a member that is neither down nor has left."""

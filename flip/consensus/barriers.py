@@ -27,8 +27,8 @@ class BarrierWatch:
       the time for which they keep a grant has passed since. With a watchdog device, voters prolong
       a lease until it is released (E13), so too few must be left that may still do that.
 
-    In a response, `released` is the node's revision number once it holds and grants nothing under
-    an earlier one, and otherwise 0. A voter that is no longer a member is not counted.
+    A voter that is no longer a member is not counted. For a prolonged barrier, neither is one that
+    is confirmed down. The time then starts again, because that voter's last promise still binds.
 
     :param poll: asks nodes for their state.
     """
@@ -42,7 +42,8 @@ class BarrierWatch:
         self._acceptor_set = acceptor_set
         self._now = now
         self._poll = poll
-        self._unrenewable: dict[Barrier, float] = {}  # since when the old leases cannot be renewed
+        # By barrier and its `_voters`: since when the old leases cannot be renewed.
+        self._unrenewable: dict[tuple[Barrier, frozenset[str]], float] = {}
 
     def expired(self, revision: Revision) -> list[Barrier]:
         """Return the barriers whose old leases have all run out.
@@ -50,26 +51,28 @@ class BarrierWatch:
         The time counts from the first call that finds a barrier's leases unrenewable.
         """
         now = self._now()
-        self._unrenewable = {
-            barrier: self._unrenewable.get(barrier, now)
-            for barrier in revision.fences
-            if barrier in self._unrenewable or not self._renewable(barrier, revision)
-        }
-        return [
-            barrier
-            for barrier, since in self._unrenewable.items()
-            if now >= since + kept(barrier.lease)
-        ]
+        earlier = self._unrenewable
+        self._unrenewable = {}
+        expired = []
+        for barrier in revision.fences:
+            key = barrier, self._voters(barrier, revision)
+            if key in earlier or not self._renewable(barrier, revision):
+                since = earlier.get(key, now)
+                self._unrenewable[key] = since
+                if now >= since + kept(barrier.lease):
+                    expired.append(barrier)
+        return expired
 
     async def ended(self, expired: list[Barrier], revision: Revision) -> list[Barrier]:
         """Return the `expired` barriers whose old leases too few voters may be prolonging (E13)."""
+        # Taken before the poll: a voter that is confirmed down meanwhile must restart the time.
+        counted = {barrier: self._voters(barrier, revision) for barrier in expired}
         voters = sorted({id for barrier in expired if barrier.prolonged for id in barrier.voters})
         answers = await self._poll(filter(self._acceptor_set.present, voters)) if voters else {}
 
         def prolonging(barrier: Barrier) -> int:
-            """Count the remaining voters that have not reported the end of the old grants."""
-            done = {id for id, answer in answers.items() if answer.released >= barrier.since}
-            return sum(id in revision.members and id not in done for id in barrier.voters)
+            """Count the voters that have not reported the end of the old grants."""
+            return sum(not _has_cleared(answers.get(id), barrier) for id in counted[barrier])
 
         return [
             barrier
@@ -77,9 +80,16 @@ class BarrierWatch:
             if not barrier.prolonged or prolonging(barrier) < _smallest_quorum(barrier, revision)
         ]
 
+    def _voters(self, barrier: Barrier, revision: Revision) -> frozenset[str]:
+        """Return those of the old voters that may still grant a lease."""
+        voters = frozenset(barrier.voters).intersection(revision.members)
+        if barrier.prolonged:
+            return voters - self._acceptor_set.confirmed_down
+        return voters
+
     def _renewable(self, barrier: Barrier, revision: Revision) -> bool:
         """Return whether a majority of the old voters may still run an earlier revision."""
-        voters = (id for id in barrier.voters if id in revision.members)
+        voters = self._voters(barrier, revision)
         behind = [id for id in voters if not self._acceptor_set.has_applied(id, barrier.since)]
         return len(behind) >= majority(len(barrier.voters))
 
@@ -94,8 +104,16 @@ class BarrierWatch:
         return [
             barrier
             for barrier in barriers
-            if all(id in answers and answers[id].released >= barrier.since for id in barrier.owners)
+            if all(_has_cleared(answers.get(id), barrier) for id in barrier.owners)
         ]
+
+
+def _has_cleared(answer: ConsensusResponse | None, barrier: Barrier) -> bool:
+    """Return whether a node says that it neither holds nor grants a lease that a barrier awaits."""
+    if answer is None:
+        return False
+    # An older node reports only `released`, which covers all systems at once.
+    return answer.released >= barrier.since or (barrier.system, barrier.since) in answer.cleared
 
 
 def _smallest_quorum(barrier: Barrier, revision: Revision) -> int:

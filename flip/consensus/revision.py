@@ -50,12 +50,12 @@ Values = Mapping[str, Any]  # a file's JSON
 
 
 class Barrier(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Resources that have left exclusive data points; see `flip.consensus.successors`.
+    """Leases that a change has ended, but that may be in use; see `flip.consensus.successors`.
 
-    :ivar since: the revision that took them out of `system`, which had this `lease` (seconds)
-        and these `voters`.
+    :ivar since: the revision that ended them in `system`, which had this `lease` (seconds) and
+        these `voters`.
     :ivar owners: the nodes that may still hold them.
-    :ivar resources: what has moved, such as VIPs or units.
+    :ivar resources: what has left its data point, such as VIPs or units; may be empty.
     :ivar blocked: the pairs of system and data point that get no lease meanwhile: those that have
         lost one of the resources but remain exclusive, and those that have gained one.
     :ivar prolonged: whether the system had a watchdog device. Voters then renew the old leases

@@ -27,6 +27,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.alarms import Alarm
+from flip.consensus import stopping
 from flip.consensus.acceptor import log_write_failure, new_request
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
@@ -56,7 +57,8 @@ from flip.consensus.successors import (
     without_fences,
 )
 from flip.consensus.transfers import FailedTransfers
-from flip.errors import CannotAgree, ConfigError, NoFirstRevision
+from flip.consensus.voters import awaits_leases
+from flip.errors import CannotAgree, ConfigError, LeasesPending, NoFirstRevision
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
@@ -96,6 +98,8 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
         give newcomers a share, or else encrypt with the new key  the coordinator
         remove a leaving member that is absent or holds nothing   the coordinator
 
+    A server neither joins nor leaves if that would disturb the stop of a fenced resource (E15).
+
     :param now: the predecessor.
     :param document: the encoding of `now`.
     :returns: None if there is no such step.
@@ -104,7 +108,8 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
         return partial(after, now, document) if acceptor_set.is_deciding() else None
     # Only the node that an applicant has contacted knows its storage, so any node proposes a join.
     for id, disk in acceptor_set.applicants().items():
-        if id in now.wanted and now.members.get(id) != disk:
+        is_unrecorded = id in now.wanted and now.members.get(id) != disk
+        if is_unrecorded and _may_have_members(now, now.members | {id: disk}, acceptor_set):
             return partial(with_member, now, document, id, disk)
     if acceptor_set.coordinator(now) != acceptor_set.me:
         return None  # one proposer is enough for the steps that every member can see
@@ -113,8 +118,18 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
         return partial(with_shares if now.newcomers else with_new_seal, now, document)
     if not _members_may_leave(now, acceptor_set):
         return None
-    released = next(filter(acceptor_set.empty, now.leaving), None)
-    return None if released is None else partial(without, now, document, released)
+    for id in filter(acceptor_set.empty, now.leaving):
+        others = {member: disk for member, disk in now.members.items() if member != id}
+        if _may_have_members(now, others, acceptor_set):
+            return partial(without, now, document, id)
+    return None
+
+
+def _may_have_members(now: Revision, members: dict[str, str], acceptor_set: AcceptorSet) -> bool:
+    """Return whether no stop of a fenced resource prevents a step to these members."""
+    leaving = {id: server for id, server in now.leaving.items() if id in members}
+    outline = replace(now, members=members, leaving=leaving)  # quicker than the whole step
+    return not stopping.obstructing(now, outline, acceptor_set.confirmed_down)
 
 
 def _members_may_leave(now: Revision, acceptor_set: AcceptorSet) -> bool:
@@ -340,7 +355,8 @@ class ConsensusService:
                 return Decision(Outcome.DECIDED)
             check_size(encode(wanted))
             if blockers := await self._applier.blockers(wanted):
-                raise CannotAgree("\n".join(("It cannot be applied yet:", *blockers)))
+                error = LeasesPending if all(map(awaits_leases, blockers)) else CannotAgree
+                raise error("\n".join(("It cannot be applied yet:", *blockers)))
             if not force and (objections := complaints(await self.examine(wanted))):
                 raise CannotAgree("\n".join(("These nodes cannot apply it:", *objections)))
             decision = await self._propose(predecessor, wanted)
@@ -437,11 +453,12 @@ class ConsensusService:
         self, question: ConsensusRequest, answer: ConsensusResponse
     ) -> ConsensusResponse:
         """Add facts about this node to its response to TELL or EXAMINE; for `Paxos`."""
-        if question.matter is RequestType.EXAMINE and not answer.complaints:
+        is_usable = all(map(awaits_leases, answer.complaints))  # at once, or after a wait
+        if question.matter is RequestType.EXAMINE and is_usable:
             try:
                 unservable, forecast = await self._host.foresee(decode(question.document))
             except ConfigError as error:
-                answer = replace(answer, complaints=tuple(map(str, error.problems)))
+                answer = replace(answer, complaints=(*answer.complaints, *map(str, error.problems)))
             else:
                 answer = replace(answer, unservable=unservable, forecast=forecast)
         return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
@@ -511,10 +528,15 @@ class ConsensusService:
             return
         predecessor = self.predecessor
         step = next_step(decode(predecessor), predecessor, self.acceptor_set)
+        if step is not None or decode(predecessor).fences:
+            self._begin(self._step_or_lift(predecessor, step))
+
+    async def _step_or_lift(self, predecessor: bytes, step: Step | None) -> None:
+        """Take a step. One that has to wait must not keep a barrier from being lifted."""
         if step is not None:
-            self._begin(self._decide(predecessor, step))
-        elif decode(predecessor).fences:
-            self._begin(self._lift_barriers(predecessor))
+            await self._decide(predecessor, step)
+        if self.predecessor == predecessor and decode(predecessor).fences:
+            await self._lift_barriers(predecessor)
 
     async def _lift_barriers(self, predecessor: bytes) -> None:
         """Commit a revision without the barriers whose old leases have ended or been released."""

@@ -9,6 +9,10 @@ lease beside the old one. The revision that takes a resource out of an exclusive
 therefore records a barrier, in its field `fences`. Until a later revision lifts it, voters grant
 neither the old data point nor any that has gained the resource. docs/internals/leases.md has the
 argument.
+
+A change can also end a lease of a system with a watchdog device while the resource stays in its
+data point. That is recorded as a barrier too, which blocks only further changes; see
+`flip.consensus.stopping`.
 """
 
 from __future__ import annotations
@@ -41,7 +45,8 @@ from flip.consensus.revision import (
 def fences_after(before: Revision, now: Revision) -> tuple[Barrier, ...]:
     """Return the barriers of `now`, a revision that replaces the file of `before`."""
     # A slot is one resource in one data point of an exclusive system.
-    old = exclusive_slots(layout(before.file).systems)
+    former_systems = layout(before.file).systems
+    old = exclusive_slots(former_systems)
     new = exclusive_slots(layout(now.file).systems)
     vacated: dict[str, list[ResourceSlot]] = {}  # by system
     for slot in sorted(old - new):
@@ -69,8 +74,41 @@ def fences_after(before: Revision, now: Revision) -> tuple[Barrier, ...]:
                     prolonged=systems[name].fence is not None,  # a watchdog device (E13)
                 )
             )
+    if any(system.fence for system in former_systems.values()):
+        stops = _stop_barriers(before, now)
+        barriers += [barrier for barrier in stops if barrier.system not in vacated]
     barriers.sort(key=lambda barrier: (barrier.since, barrier.system))
     return tuple(_blocking(barrier, new - old) for barrier in barriers)
+
+
+def _stop_barriers(before: Revision, now: Revision) -> list[Barrier]:
+    """Return a barrier for each system that loses its watchdog device, or a server that has one."""
+    former = layout(before.cluster_settings())
+    current = layout(now.cluster_settings())
+    barriers = []
+    for name, system in former.systems.items():
+        if owners := _fenced_servers(former, name) - _fenced_servers(current, name):
+            barriers.append(
+                Barrier(
+                    since=now.number,
+                    system=name,
+                    lease=system.lease,
+                    voters=system.voters,
+                    owners=tuple(sorted(owners)),
+                    resources=(),
+                    blocked=(),
+                    prolonged=True,
+                )
+            )
+    return barriers
+
+
+def _fenced_servers(cluster: Layout, name: str) -> set[str]:
+    """Return the servers that may hold a system's resources under a watchdog device."""
+    system = cluster.systems.get(name)
+    if system is None or system.fence is None:
+        return set()
+    return {id for id, server in cluster.servers.items() if name in server.systems}
 
 
 def _blocking(barrier: Barrier, gained: Iterable[ResourceSlot]) -> Barrier:

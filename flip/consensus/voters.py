@@ -19,6 +19,14 @@ from flip.exclusive.voter import Voter
 from flip.membership.roster import Roster
 
 
+def awaits_leases(reason: str) -> bool:
+    """Return whether an objection says that earlier leases have to end first.
+
+    Peers send their objections as text. The releases word these, and no others, in this way.
+    """
+    return "cannot change yet; try again" in reason or "still be valid; try again" in reason
+
+
 def blockers(
     before: Config, after: Config, roster: Roster, *, since: float, now: float
 ) -> Iterator[ValidationIssue]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import socket
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -13,15 +14,26 @@ from flip.errors import ControlUnavailable, RequestRefused
 MAX_ANSWER = 64 * 1024 * 1024  # bytes
 
 
-def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any) -> Any:
+def request(
+    path: Path,
+    command: str,
+    *,
+    timeout: float = 5.0,
+    on_progress: Callable[[str], None] | None = None,
+    **arguments: Any,
+) -> Any:
     """Send a command to the node and return its result, blocking for up to `timeout` seconds.
 
+    :param on_progress: gets each report of a node that postpones the command. The timeout then
+        counts from the last report.
     :raises ControlUnavailable: there is no valid response; the message gives cause and remedy.
     :raises RequestRefused: the node responded with an error.
     """
+    if on_progress is not None:
+        arguments["progress"] = True
     line = json.dumps({"command": command, **arguments}).encode() + b"\n"
     try:
-        answer = json.loads(_exchange(path, line, timeout))
+        answer = _exchange(path, line, timeout, on_progress)
         if answer["ok"]:
             return answer["result"]
         refusal = answer["error"]
@@ -54,19 +66,32 @@ def request(path: Path, command: str, *, timeout: float = 5.0, **arguments: Any)
     raise RequestRefused(refusal)
 
 
-def _exchange(path: Path, line: bytes, timeout: float) -> bytes:
-    """Send one line and return the response, which is incomplete if the node closes early."""
+def _exchange(
+    path: Path, line: bytes, timeout: float, on_progress: Callable[[str], None] | None
+) -> Any:
+    """Send one line, pass on the reports of progress, and return the decoded response."""
     deadline = time.monotonic() + timeout
-    answer = bytearray()
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(timeout)
         connection.connect(str(path))
         connection.sendall(line)
-        while not answer.endswith(b"\n") and len(answer) < MAX_ANSWER:
-            # The timeout stays above 0, which would make the socket non-blocking instead.
-            connection.settimeout(max(deadline - time.monotonic(), 0.001))
-            chunk = connection.recv(65536)
-            if not chunk:
-                break
-            answer += chunk
-    return bytes(answer)
+        while True:
+            for received in _read_lines(connection, deadline):
+                answer = json.loads(received)
+                if on_progress is None or "progress" not in answer:
+                    return answer
+                on_progress(answer["progress"])
+            deadline = time.monotonic() + timeout
+
+
+def _read_lines(connection: socket.socket, deadline: float) -> list[bytearray]:
+    """Return at least one line; the last is incomplete or empty if the node closes early."""
+    received = bytearray()
+    while not received.endswith(b"\n") and len(received) < MAX_ANSWER:
+        # The timeout stays above 0, which would make the socket non-blocking instead.
+        connection.settimeout(max(deadline - time.monotonic(), 0.001))
+        chunk = connection.recv(65536)
+        if not chunk:
+            break
+        received += chunk
+    return received.removesuffix(b"\n").split(b"\n")

@@ -4,6 +4,9 @@ A connection carries one request and one response, each a JSON object on a singl
 
     {"command": "status"}              {"ok": true, "result": {...}}
     {"command": "statsu"}              {"ok": false, "error": "..."}
+
+A change of configuration may be postponed for as long as its client stays connected. If the request
+has `"progress": true`, lines like `{"progress": "..."}` then precede the response.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ import json
 import stat
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +29,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 from twisted.protocols.policies import TimeoutMixin
 from twisted.python.failure import Failure
 
+from flip.control.postponement import Postponement
 from flip.control.socket_discovery import create_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
 from flip.log import Logger
@@ -50,6 +55,7 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
 
     def __init__(self) -> None:
         self._has_request = False
+        self._postponement: Postponement | None = None
 
     def callLater(self, period: float, func: Callable[[], None]) -> Any:
         """Schedule the timeouts of `TimeoutMixin` on the factory's clock."""
@@ -62,6 +68,9 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self.factory.connections.discard(self)
         self.setTimeout(None)
+        if self._postponement is not None:
+            self._postponement.stop()
+            self._postponement = None  # it refers to this object, and to a request of any size
 
     def timeoutConnection(self) -> None:
         self.transport.abortConnection()
@@ -71,7 +80,8 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
             return
         self._has_request = True
         self.setTimeout(None)  # commands have no time limit
-        answer = maybeDeferred(self.factory.run, line)
+        self._postponement = Postponement(self.factory.clock, partial(self._report, line))
+        answer = self._postponement.run(partial(self.factory.run, line))
         answer.addCallback(lambda result: {"ok": True, "result": result})
         self._answer(answer)
 
@@ -82,6 +92,10 @@ class ControlProtocol(LineOnlyReceiver, TimeoutMixin):
         self._has_request = True
         error = BadRequest(f"The size limit is {self.MAX_LENGTH} bytes.")
         self._answer(fail(error))
+
+    def _report(self, request: bytes, text: str) -> None:
+        if json.loads(request).get("progress") is True:  # other clients expect a single line
+            self.sendLine(_encode({"progress": text}))
 
     def _answer(self, answer: Deferred[dict[str, Any]]) -> None:
         answer.addCallback(_encode).addErrback(_error_response).addCallback(self._send)

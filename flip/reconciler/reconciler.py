@@ -360,14 +360,15 @@ class Reconciler:
     @property
     def holds_outdated(self) -> bool:
         """True while a resource acquired under an earlier configuration awaits release."""
-        holdings = (
-            holding
-            for reconciler in self.systems.values()
-            for holding in reconciler.holdings.values()
-        )
-        return any(self.orphaned.left()) or any(
-            holding.outdated is not None for holding in holdings
-        )
+        return bool(self.outdated_systems())
+
+    def outdated_systems(self) -> set[str]:
+        """Return the systems in which such a resource was acquired."""
+        names = {held.system for held in self.orphaned.left()}
+        for name, reconciler in self.systems.items():
+            if any(holding.outdated is not None for holding in reconciler.holdings.values()):
+                names.add(name)
+        return names
 
     def reconsider(self) -> None:
         """Decide on every data point again, as after a new summary (R7) or the end of a wait."""

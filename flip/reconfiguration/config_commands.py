@@ -11,6 +11,7 @@ start again.
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping
+from itertools import filterfalse
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -22,7 +23,7 @@ from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import changes, obstacles, own_obstacles
 from flip.config.locations import ValidationIssue
 from flip.config.values import ManualFailback
-from flip.consensus import older_nodes
+from flip.consensus import older_nodes, stopping
 from flip.consensus.active_config import configure
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import (
@@ -46,7 +47,8 @@ from flip.consensus.successors import (
     without,
     without_old_key,
 )
-from flip.errors import BadRequest, CannotAgree, ConfigError
+from flip.consensus.voters import awaits_leases
+from flip.errors import BadRequest, CannotAgree, ConfigError, LeasesPending, StopInProgress
 from flip.exclusive.lease import majority
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.reconfiguration import effects
@@ -59,8 +61,10 @@ from flip.reconfiguration.review_report import (
     key_warnings,
     review_refusals,
     review_warnings,
+    risks_old_leases,
     server_changes,
 )
+from flip.reconfiguration.stop_progress import explain_wait
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import RESTART_GRACE, ConsensusResponse
 
@@ -131,7 +135,8 @@ class ConfigCommands:
             (see `Prediction`); `refusals`, which need `force`; `ignored`, the node-local settings
             that differ from this node's; `missing`, the nodes that did not vote, with their
             `complaints`; and `without_vote`. An "overtaken" answer lacks `seen` and `doubts`. Only
-            a reviewed change has `refusals`, and only an answer from consensus has `missing`.
+            a reviewed change has `refusals` and `risks_two_owners`, which says whether forcing it
+            would. Only an answer from consensus has `missing`.
         """
         file = request.get("file")
         if not isinstance(file, dict):
@@ -165,7 +170,7 @@ class ConfigCommands:
         :param vet: gets the result of the review, and raises an error to prevent the change.
         :param failback: is committed with a move, even if the file is unchanged.
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
-        :raises CannotAgree: it is refused.
+        :raises CannotAgree: it is refused, or has to wait (`StopInProgress`, `LeasesPending`).
         """
         consensus = self.consensus
         for _ in range(ATTEMPTS):
@@ -184,16 +189,46 @@ class ConfigCommands:
                 continue  # the confirmation has brought a later revision
             if seen not in (None, current_digest):
                 break  # overtaken, as when the attempts run out
-            answer |= (await self.review(file, current, move, failback)).answer
+            answer |= await self._review_in_turn(file, current, move, failback, dry=dry)
             vet(answer)
             if dry:
                 return answer | {"outcome": NOT_ASKED}
             if answer["refusals"] and not force:
-                raise refusal(answer["refusals"])
+                raise refusal(answer["refusals"], answer["risks_two_owners"])
             if (committed := await self._commit(current, file, move, failback)) is not None:
                 return answer | self._decision_fields(committed)
         nothing: Answer = {"changes": [], "moves": [], "releases": [], "uncertain": []}
         return nothing | {"outcome": OVERTAKEN, "revision": consensus.number}
+
+    async def _review_in_turn(
+        self,
+        file: Values,
+        current: Revision,
+        move: bool,
+        failback: ManualFailback | None,
+        *,
+        dry: bool,
+    ) -> Answer:
+        """Review a change, unless it has to wait for a stop; a dry run then only warns."""
+        stop = await self._obstructing_stop(file, current)
+        if stop is not None and not dry:
+            raise stop
+        answer = (await self.review(file, current, move, failback)).answer
+        if stop is not None:
+            answer["doubts"].append(f"this change has to wait for {stop.awaited}")
+            # Those leases end with the stop, after which the change is reviewed again.
+            answer["refusals"] = [*filterfalse(awaits_leases, answer["refusals"])]
+        return answer
+
+    async def _obstructing_stop(self, file: Values, current: Revision) -> StopInProgress | None:
+        """Return why a file has to wait for the stop of a fenced resource (E15), if it has to."""
+        if not current.fences or self.consensus.majority_lost:
+            return None
+        roster = self._node.parts.membership.roster
+        in_thread = self._reloader.in_thread
+        wanted = await in_thread(with_file, current, encode(current), file)
+        barriers = await in_thread(stopping.obstructing, current, wanted, {*roster.confirmed})
+        return explain_wait(barriers, roster) if barriers else None
 
     def predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""
@@ -309,6 +344,7 @@ class ConfigCommands:
             "changes": changed + server_changes(now, wanted),
             "doubts": warnings,
             "refusals": refusals,
+            "risks_two_owners": bool(doubled) or risks_old_leases(refusals, wanted, answers),
             "moves": [predicted._asdict() for predicted in prediction.moves],
             "releases": [release._asdict() for release in prediction.releases],
             "uncertain": prediction.uncertain,
@@ -485,10 +521,13 @@ class ConfigCommands:
         }
 
 
-def refusal(reasons: list[str]) -> CannotAgree:
+def refusal(reasons: list[str], risks_two_owners: bool = False) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
     advice = "Correct the change, or add --force; in place of a reload, 'flip apply FILE --force'."
-    return CannotAgree("\n".join(("It is unsafe:", *(f"  {reason}" for reason in reasons), advice)))
+    if risks_two_owners:
+        advice = "Fix the above first: an exclusive resource could get two owners."
+    error = LeasesPending if all(map(awaits_leases, reasons)) else CannotAgree
+    return error("\n".join(("It is unsafe:", *(f"  {reason}" for reason in reasons), advice)))
 
 
 def _reject(issues: Iterable[ValidationIssue]) -> None:
@@ -511,7 +550,8 @@ def _successor(
 
 def _review_inputs(revision: Revision) -> object:
     """Return the parts of a revision that a review depends on."""
-    return revision.file, revision.members.keys(), {*revision.keys}
+    # `files` also shows a change that was undone since, which may have begun a stop.
+    return revision.file, revision.files, revision.members.keys(), {*revision.keys}
 
 
 def _double_owners(change: effects.Proposal, vanished: set[str]) -> list[str]:

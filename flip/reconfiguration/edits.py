@@ -172,11 +172,11 @@ class FileEdits:
         :raises CannotAgree: a resource would be unserved, or exclusive on two nodes.
         """
         try:
-            outages = (await self._config_commands.review(wanted)).outages
+            review = await self._config_commands.review(wanted)
         except ConfigError:
-            outages = []  # `take` applies the rules for a local reload
-        if outages:
-            raise refusal(outages)
+            return  # `take` applies the rules for a local reload
+        if review.outages:
+            raise refusal(review.outages, review.answer["risks_two_owners"])
 
     async def _reload_locally(self, file: Values, error: NoFirstRevision) -> list[str]:
         """Activate a file on this node alone, because `error` prevents a first revision."""

@@ -51,7 +51,7 @@ from flip.consensus.active_config import (
     with_programs,
 )
 from flip.consensus.host import HostAccess, LocalHost
-from flip.consensus.revision import Revision, Values, decode, fingerprint, local
+from flip.consensus.revision import Barrier, Revision, Values, decode, fingerprint, local
 from flip.consensus.voters import blockers, follows, longer_leases
 from flip.errors import ConfigError, FlipError
 from flip.exclusive.lease import kept
@@ -172,25 +172,34 @@ class Reload:
         self._observers.append(observer)
 
     def annotate(self, answer: ConsensusResponse) -> ConsensusResponse:
-        """Add this node's file fingerprints and its progress on fences to a response."""
-        released = self.loaded.config.revision if self._has_released() else 0
+        """Add this node's file fingerprints and its progress on lease barriers to a response."""
+        active = self.loaded.config.revision
+        barriers = self._revision.fences if self._revision else ()
+        unreleased = self._unreleased_systems(barriers)
+        cleared = tuple(
+            (barrier.system, barrier.since)
+            for barrier in barriers
+            if barrier.since <= active and barrier.system not in unreleased
+        )
+        answer = replace(answer, released=0 if unreleased else active, cleared=cleared)
         answer = replace(answer, features=self._node.parts.membership.own.record.features)
-        return replace(answer, running=self.fingerprint, pending=self.pending, released=released)
+        return replace(answer, running=self.fingerprint, pending=self.pending)
 
-    def _has_released(self) -> bool:
-        """Return whether this node holds and grants nothing under an earlier configuration."""
+    def _unreleased_systems(self, barriers: Iterable[Barrier]) -> set[str]:
+        """Return where this node may hold or grant something under an earlier configuration."""
         parts = self._node.parts
         now = parts.clock.seconds()
-        fences = self._revision.fences if self._revision else ()
-        lease = max((fence.lease for fence in fences), default=0.0)
-        # Without its journal a node does not know what it held before the start. It then has to
-        # wait for as long as a voter keeps the grant of such a lease.
-        knows_leases = parts.journal.clean or now - parts.started > kept(lease)
-        # As a voter, it renews these grants of an earlier configuration until they are released.
         voter = parts.lease_server.voter
-        prolonged = {fence.system for fence in fences if fence.prolonged}
-        former_grants = voter.outgoing(now) or voter.keeps_former_grant(prolonged, now)
-        return knows_leases and not former_grants and not parts.reconciler.holds_outdated
+        # As a voter, it renews the outgoing claims until they are released.
+        names = parts.reconciler.outdated_systems() | {name for name, _ in voter.outgoing(now)}
+        for barrier in barriers:
+            # Without its journal a node does not know what it held before the start. It then has
+            # to wait for as long as a voter keeps the grant of such a lease.
+            knows_leases = parts.journal.clean or now - parts.started > kept(barrier.lease)
+            keeps_grant = barrier.prolonged and voter.keeps_former_grant({barrier.system}, now)
+            if keeps_grant or not knows_leases:
+                names.add(barrier.system)
+        return names
 
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why this host cannot run a revision."""

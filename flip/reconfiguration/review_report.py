@@ -7,16 +7,20 @@ own `wanted` lists the servers of its file, including those that are only invite
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from flip.config.changes.description import describe
 from flip.consensus import older_nodes
 from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService, complaints
+from flip.consensus.voters import awaits_leases
 from flip.log import few
 from flip.membership.roster import Roster
 from flip.monitoring.parts import NodeParts
 from flip.reconfiguration import effects
 from flip.reconfiguration.peer_state import responsive_peers
 from flip.reconfiguration.prediction import Prediction
+from flip.wire.messages import ConsensusResponse
 
 
 def review_refusals(
@@ -46,6 +50,13 @@ def review_refusals(
         *effects.unfenced(wanted, answers),
         *effects.lockouts(current, wanted, behind),
     ]
+
+
+def risks_old_leases(
+    refusals: list[str], wanted: Revision, answers: Mapping[str, ConsensusResponse]
+) -> bool:
+    """Return whether forcing a change could leave an old lease in use beside a new one."""
+    return any(map(awaits_leases, refusals)) or any(effects.unfenced(wanted, answers))
 
 
 def review_warnings(

@@ -479,6 +479,8 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     :ivar founded: true while a majority may commit the first revision; see
         `flip.consensus.bootstrap`.
     :ivar features: as in its `Record`.
+    :ivar cleared: the system and the revision of each lease barrier whose leases it neither holds
+        nor grants any more, even if `released` still waits for a different system.
     """
 
     incarnation: Incarnation
@@ -497,6 +499,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     forecast: Forecast | None = None
     founded: bool = False
     features: Count = 0
+    cleared: tuple[tuple[Name, Count], ...] = ()
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

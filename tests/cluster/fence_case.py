@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, equal_to
 
+from flip.consensus import stopping, successors
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver
@@ -18,6 +19,12 @@ FENCED = {
     "order": [OWNER, HEIR],
     "hook_timeout": 60_000,
 }
+
+
+def without_stop_rule(testcase):
+    """Make all nodes propose changes as the releases without E15 do."""
+    testcase.patch(stopping, "obstructing", lambda *arguments: [])
+    testcase.patch(successors, "_stop_barriers", lambda *arguments: [])
 
 
 class Resets(WorldObserver):

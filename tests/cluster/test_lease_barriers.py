@@ -1,4 +1,7 @@
-"""The lease barrier of a fenced system lasts as long as the old lease, and no longer (E13)."""
+"""The lease barrier of a fenced system lasts as long as the old lease, and no longer (E13).
+
+These tests run without E15, because an older node may propose the changes.
+"""
 
 import copy
 
@@ -7,7 +10,15 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import HOOK_TIME
 from tests.cluster.case import ONE, TWO, system
-from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, STOP, FenceTestCase
+from tests.cluster.fence_case import (
+    FAILOVER,
+    FENCED,
+    HEIR,
+    OWNER,
+    STOP,
+    FenceTestCase,
+    without_stop_rule,
+)
 from tests.laws import changes
 
 POINT = "ip", "web"
@@ -28,6 +39,7 @@ def renamed(file):
 
 class LeaseBarrierTests(FenceTestCase):
     def setUp(self):
+        without_stop_rule(self)
         self.start(with_members(ONE, TWO))
         self.world.run(30)
 
@@ -75,6 +87,7 @@ class SlowStopTests(FenceTestCase):
     """A change moves the resource to a new data point, and its owner stops slowly."""
 
     def start_with_slow_stop(self, file):
+        without_stop_rule(self)
         self.start(file)
         self.world.run(30)
         self.slow(55)
@@ -133,4 +146,17 @@ class SlowStopTests(FenceTestCase):
         self.world.run(25)
         self.inject(f"cut {OWNER}/flip1,flip2,flip3@T")
         self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        assert_that(self.resets.machines, equal_to([OWNER]))
+
+    def test_barrier_outlasts_the_last_promise_of_a_removed_voter(self):
+        voters = [OWNER, HEIR, "flip2"]
+        self.start_with_slow_stop(system(**FENCED, voters=voters))
+        file = renamed(system(**FENCED, voters=voters[1:]))
+        file["cluster"]["system"]["db"]["order"] = [HEIR]
+        del file["servers"][OWNER]
+        self.change(file)
+        self.restart(self.world["flip2"], "restart")
+        self.world.run(20)
+        self.owner.kill()
+        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))

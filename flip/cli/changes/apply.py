@@ -10,6 +10,7 @@ The other fields of a response, which not every outcome has:
 - `changes`, `moves`, `releases`: the changed settings, and their predicted effects on resources.
 - `uncertain`: the systems for which that prediction may be wrong.
 - `refusals`: the objections, which only ``--force`` overrides. `doubts` are mere warnings.
+- `risks_two_owners`: whether overriding them could give an exclusive resource two owners.
 - `ignored`: the node-local settings that differ from the node's own, and are not applied.
 - `seen`: a token for the configuration against which the node has compared the file.
 - `missing`: the nodes that have not voted. `complaints` has their errors by ID, and `without_vote`
@@ -22,12 +23,14 @@ import argparse
 import json
 import os
 import sys
+from functools import partial
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, load_json, socket_in_settings
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.cli.page import when
+from flip.cli.progress import print_wait
 from flip.config.locations import printable
 from flip.control import client
 from flip.errors import ControlUnavailable
@@ -48,6 +51,11 @@ OUTCOMES = {
     "unheard": "Outcome unknown: contact with the node was lost before it responded. {again}",
     "overtaken": "Nothing was changed: conflict with a concurrent change. Run the command again to"
     " see the updated diff.",
+}
+ADVICE = {  # after a refusal, by `risks_two_owners`
+    False: "Fix the above, or override with --force.",
+    True: "Fix the above first: an exclusive resource could get two owners.",
+    None: "Fix the above.",  # an older node does not say
 }
 IGNORED = "warning: {} is node-local and is not applied; set it in each node's file and reload"
 AGAIN = "Run the same command again, on this node or another."
@@ -174,8 +182,11 @@ def propose(
         if not (args.yes or args.json or _confirmed(args.command)):
             print("Nothing was changed.", file=sys.stderr)
             return REFUSED
+        on_progress = partial(print_wait, args.command)
         try:  # with the token of the preview, so that only what was shown can be committed
-            answer = client.request(path, "apply", seen=answer.get("seen"), **request)
+            answer = client.request(
+                path, "apply", seen=answer.get("seen"), on_progress=on_progress, **request
+            )
         except ControlUnavailable as error:
             print(f"flip {args.command}: {error}", file=sys.stderr)
             answer["outcome"] = "unheard"
@@ -203,7 +214,7 @@ def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     print(f"flip {args.command}: the change is refused:", file=sys.stderr)
     for reason in answer["refusals"]:
         print(f"  {escape_line(reason)}", file=sys.stderr)
-    print("Nothing was changed. Fix the above, or override with --force.", file=sys.stderr)
+    print(f"Nothing was changed. {ADVICE[answer.get('risks_two_owners')]}", file=sys.stderr)
     return REFUSED
 
 

@@ -16,6 +16,7 @@ from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
 from flip.cli.maintenance.drain_wait import wait_for_drain
 from flip.cli.page import lasted
+from flip.cli.progress import print_wait
 from flip.control import client
 
 REQUEST = ("system", "datum", "force", "seconds")  # the arguments that are sent to the node
@@ -39,6 +40,7 @@ class NodeCommand(NamedTuple):
     :ivar formatter: formats the response for printing; replaces `done`.
     :ivar timeout: request timeout in seconds.
     :ivar examples: command lines for the help.
+    :ivar may_wait: whether the node may postpone the request, and report its progress.
     """
 
     help: str
@@ -49,6 +51,7 @@ class NodeCommand(NamedTuple):
     formatter: Callable[[Any], str] | None = None
     timeout: float = 5.0
     examples: tuple[str, ...] = ()
+    may_wait: bool = False
 
 
 def _format_changes(changed: list[str]) -> str:
@@ -122,6 +125,7 @@ ORDERS = {
         formatter=_format_changes,
         timeout=120.0,
         examples=("flip reload",),
+        may_wait=True,
     ),
     "retry": NodeCommand(
         help="retry a node's failed hooks immediately",
@@ -202,6 +206,8 @@ def run(name: str, args: argparse.Namespace) -> int:
     command = ORDERS[name]
     given = vars(args)  # a dict, because each command has only some of the options
     arguments = {key: given[key] for key in REQUEST if given.get(key) is not None}
+    if command.may_wait:
+        arguments["on_progress"] = partial(print_wait, name)
     path = control_socket(args)
     answer = client.request(path, name, timeout=command.timeout, **arguments)
     scope = f" for {args.system}" if given.get("system") else ""

@@ -1,0 +1,74 @@
+"""Explains what a change waits for while an earlier one stops a fenced resource (E15)."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Iterable
+from functools import partial
+
+from flip.consensus.revision import Barrier
+from flip.errors import StopInProgress
+from flip.exclusive.lease import kept
+from flip.log import few
+from flip.membership.roster import Roster
+from flip.wire.claims import Phase
+from flip.wire.impairments import reported
+
+# The most waits for a lease in a row: for a barrier, for a server to leave, and after it has left.
+LEASE_WAITS = 3
+SLACK = 10.0  # seconds for the nodes to notice that a lease has ended, and to commit that
+
+
+def explain_wait(barriers: Iterable[Barrier], roster: Roster) -> StopInProgress:
+    """Return the error for a change that must wait for barriers; a failed stop comes first."""
+    errors = (_explain(barrier, roster) for barrier in barriers)
+    # An error without patience ends the wait. Otherwise the longest wait is the one that counts.
+    return max(errors, key=lambda error: (error.patience == 0, error.patience))
+
+
+def _explain(barrier: Barrier, roster: Roster) -> StopInProgress:
+    name = barrier.system
+    lease_patience = LEASE_WAITS * kept(barrier.lease) + SLACK
+    error = partial(StopInProgress, lease_patience=lease_patience)
+    present = [id for id in barrier.owners if id in roster and roster.present(id)]
+    stopping = [id for id in present if _unfinished(roster, id, name)]
+    if failing := [id for id in stopping if _has_failed(roster, id, name)]:
+        details = (
+            f"The stop of {name} has failed or timed out; see 'flip status' on {few(failing)}."
+            " Repair the service, its down hook or its timeout, and run 'flip retry' there; or"
+            " reboot that host. Repeat this command once the resource has stopped."
+        )
+        return error(details, f"{few(failing)} to stop {name}", patience=0)
+    if stopping:  # the stop's own timeout ends this wait, by making it fail
+        details = f"Repeat this command once {name} has stopped on {few(stopping)}."
+        return error(details, f"{few(stopping)} to stop {name}", patience=math.inf)
+    details = f"Too few voters have reported the end of the old lease of {name}."
+    details += f" {_advice_on_voters(barrier, roster)}"
+    return error(details, f"the old lease of {name} to end", patience=lease_patience)
+
+
+def _unfinished(roster: Roster, id: str, system: str) -> list[tuple[str, str]]:
+    """Return the data points of a system that a node is starting, stopping or cleaning up."""
+    phases = (roster[id].claims or {}).get(system, {})
+    return [(system, datum) for datum, phase in phases.items() if phase is not Phase.HELD]
+
+
+def _has_failed(roster: Roster, id: str, system: str) -> bool:
+    impairments = reported(roster[id].record, points=_unfinished(roster, id, system))
+    # After a restart, a node does not name a failing data point that is no longer configured.
+    is_cleaning_up = Phase.UNSURE in (roster[id].claims or {})[system].values()
+    return bool(impairments.defects.failing) or (is_cleaning_up and impairments.failed_program)
+
+
+def _advice_on_voters(barrier: Barrier, roster: Roster) -> str:
+    absent = [id for id in barrier.voters if id in roster.absent - roster.confirmed]
+    if not absent:
+        return (
+            "Run 'flip health' on each node, make sure that the nodes reach each other over TCP,"
+            " and repeat this command."
+        )
+    return (
+        f"Start flip on {few(absent)}, and repeat this command. Only for hosts that are off and"
+        f" permanently lost, run 'flip confirm-down {shlex.join(absent)}' instead."
+    )

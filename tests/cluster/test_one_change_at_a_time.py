@@ -1,0 +1,234 @@
+"""While a change is stopping a fenced resource, its system's voters and resources stay (E15)."""
+
+import copy
+import math
+
+from hamcrest import (
+    all_of,
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_properties,
+    instance_of,
+    is_in,
+    less_than,
+    not_,
+)
+
+from flip.config.changes.server_references import restricted
+from flip.control.postponement import Postponement
+from flip.errors import StopInProgress
+from flip.simulation.machine import HOOK_TIME
+from tests.cluster.case import ONE, TWO, system
+from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, FenceTestCase
+from tests.laws import changes
+
+ARBITER = "flip2"
+STOP = 50  # seconds
+
+
+def systems(file):
+    return file["cluster"]["system"]
+
+
+def settings(file):
+    """Return the fenced system under its present name."""
+    return next(value for name, value in systems(file).items() if name.startswith("ip"))
+
+
+def rename(file, prefix="ip"):
+    old = next(name for name in systems(file) if name.startswith(prefix))
+    systems(file)[f"{old}x"] = systems(file).pop(old)
+    for server in file["servers"].values():
+        listed = server.get("systems", [])
+        server["systems"] = [f"{old}x" if name == old else name for name in listed]
+
+
+def regroup(file):
+    settings(file)["data"] = [{"id": "web", "members": [ONE]}]
+
+
+def add_data(file):
+    settings(file)["data"].append(TWO)
+
+
+def drop_voter(file):
+    settings(file)["voters"] = [OWNER, HEIR]
+
+
+def drop_fence(file):
+    del settings(file)["fence"]
+    settings(file)["hook_timeout"] = 2000
+
+
+def unlist_owner(file):
+    file["servers"][OWNER]["systems"] = []
+    settings(file)["order"] = [HEIR]
+
+
+def remove(id):
+    def edit(file):
+        del file["servers"][id]
+        file.update(restricted(file, file["servers"]))
+
+    return edit
+
+
+class StoppingCase(FenceTestCase):
+    def begin_stop(self, *edits, file=None, **more):
+        self.start(file, **more)
+        self.world.run(FAILOVER)
+        self.slow(STOP)
+        self.commit(*edits, through=OWNER)
+        self.world.run(2)
+        self.owner.hook_time = HOOK_TIME
+
+    def edited(self, *edits):
+        file = copy.deepcopy(self.file)
+        for edit in edits:
+            edit(file)
+        return file
+
+    def attempt(self, *edits, through=HEIR, **options):
+        return changes.apply(self.world, through, self.edited(*edits), **options)
+
+    def commit(self, *edits, **options):
+        assert_that(self.attempt(*edits, **options), has_entries(outcome="decided"))
+        self.file = self.edited(*edits)
+        self.world.agree(self.file)
+
+    @property
+    def revision(self):
+        return self.heir.node.parts.consensus.revision
+
+    def expect_wait(self, *edits, **options):
+        waits = has_properties(awaited=contains_string(f"{OWNER} to stop"), patience=math.inf)
+        assert_that(self.attempt(*edits, **options), all_of(instance_of(StopInProgress), waits))
+
+    def expect_wait_and_commit(self, *edits):
+        """Run a change as the control socket does."""
+        self.expect_wait(*edits)
+        file = self.edited(*edits)
+        node = self.heir.node
+        answers = []
+        postponement = Postponement(node.parts.clock, lambda text: None)
+        postponement.run(lambda: node.config_commands.apply({"file": file})).addBoth(answers.append)
+        self.world.run_until(lambda: answers, 2 * STOP)
+        assert_that(answers[0], has_entries(outcome="decided"))
+        self.world.agree(file)
+        self.world.run(2 * FAILOVER)
+        assert_that([*self.owner.served, *self.heir.served], not_(empty()))
+        assert_that(self.resets.machines, empty())
+
+
+class WaitingTests(StoppingCase):
+    def test_changes_of_voters_resources_and_servers_wait_even_if_forced(self):
+        self.begin_stop(rename)
+        for edit in (rename, regroup, add_data, drop_voter, remove(ARBITER), remove(OWNER)):
+            self.expect_wait(edit, force=True)
+
+    def test_change_of_voters_also_waits_for_the_leases_after_the_stop(self):
+        self.begin_stop(regroup)
+        self.expect_wait_and_commit(drop_voter)
+
+    def test_rename_waits_for_a_removed_owner(self):
+        self.begin_stop(remove(OWNER), voters=[OWNER, HEIR, ARBITER])
+        self.world.run(FAILOVER)
+        self.expect_wait_and_commit(rename)
+
+    def test_rename_waits_for_an_unlisted_owner_that_is_no_voter(self):
+        self.begin_stop(unlist_owner, voters=[HEIR, ARBITER])
+        self.expect_wait_and_commit(rename)
+
+    def test_rename_waits_after_the_removal_of_the_fence(self):
+        self.begin_stop(drop_fence)
+        self.expect_wait_and_commit(rename)
+
+    def test_preview_warns_of_the_wait_and_refuses_nothing(self):
+        self.begin_stop(drop_fence)
+        warning = contains_exactly(contains_string(f"{OWNER} to stop"))
+        assert_that(self.attempt(rename, dry=True), has_entries(doubts=warning, refusals=empty()))
+
+    def test_reload_waits(self):
+        self.begin_stop(unlist_owner)
+        refusal = changes.reload(self.world, HEIR, self.edited(regroup))
+        assert_that(refusal, instance_of(StopInProgress))
+
+    def test_removed_voter_stays_a_member_until_the_stop_has_ended(self):
+        self.begin_stop(rename, remove(ARBITER), voters=[OWNER, HEIR, ARBITER])
+        self.world.run(STOP - 5)
+        assert_that(ARBITER, is_in(self.revision.members))
+        self.world.run_until(lambda: ARBITER not in self.revision.members, 2 * FAILOVER)
+        assert_that(self.resets.machines, empty())
+
+    def test_stop_that_outlasts_its_timeout_ends_the_wait_with_advice(self):
+        self.begin_stop(rename, hook_timeout=10_000)
+        self.slow(STOP)
+        self.world.run(FAILOVER)
+        refusal = self.attempt(regroup)
+        assert_that(refusal, has_properties(patience=0))
+        advice = contains_string(f"'flip status' on {OWNER}")
+        assert_that(str(refusal), all_of(advice, not_(contains_string("--force"))))
+
+
+class UnaffectedTests(StoppingCase):
+    def test_hooks_and_timeouts_can_be_repaired(self):
+        self.begin_stop(rename)
+        self.commit(lambda file: settings(file).update(hook_timeout=90_000, down="ip_up"))
+
+    def test_key_can_be_revoked(self):
+        self.begin_stop(rename, remove(ARBITER))
+        self.commit(lambda file: file.update(key="a new key that is long enough"))
+        dropping = self.heir.node.config_commands.drop_key({})
+        assert_that(changes.outcome(self.world, dropping), has_entries(outcome="decided"))
+        assert_that(self.revision.fences, not_(empty()))
+
+    def test_other_system_is_renamed_and_served_again_during_the_stop(self):
+        file = system(**FENCED)
+        systems(file)["db"] = settings(file) | {"data": [TWO], "order": [HEIR, OWNER]}
+        for id in (OWNER, HEIR):
+            file["servers"][id]["systems"] = ["ip", "db"]
+        self.begin_stop(rename, file=file)
+        self.commit(lambda file: rename(file, "db"))
+        self.world.run_until(lambda: self.heir.whole(("dbx", TWO)), 5)
+        self.expect_wait(regroup)
+
+    def test_server_that_is_confirmed_down_can_be_removed(self):
+        self.begin_stop(rename)
+        self.inject(f"kill {ARBITER}@T")
+        self.world.run(FAILOVER)
+        self.expect_wait(remove(ARBITER))
+        self.heir.node.parts.membership.confirm_down([ARBITER])
+        self.commit(remove(ARBITER))
+        self.world.run_until(lambda: ARBITER not in self.revision.members, FAILOVER)
+
+    def test_forced_reconfiguration_does_not_wait(self):
+        self.begin_stop(rename)
+        self.inject(f"kill {OWNER},{ARBITER}@T")
+        self.world.run(8)
+        self.heir.node.parts.membership.confirm_down([OWNER, ARBITER])
+        self.commit(remove(OWNER), remove(ARBITER), regroup, lambda file: file.pop("quorum", None))
+        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+
+    def test_confirmation_ends_the_wait_for_lost_voters(self):
+        file = system(**FENCED, voters=[OWNER, HEIR, ARBITER])
+        file["servers"] |= {f"flip{n}": {"ip": f"10.9.9.{n}", "port": 2200} for n in (3, 4)}
+        self.begin_stop(rename, file=file | {"quorum": 3})
+        self.inject(f"kill {OWNER},{ARBITER}@T")
+        self.world.run(3 * FAILOVER)
+        refusal = self.attempt(regroup)
+        assert_that(refusal.patience, less_than(math.inf))
+        assert_that(str(refusal), contains_string(f"flip confirm-down {OWNER} {ARBITER}"))
+        self.heir.node.parts.membership.confirm_down([OWNER, ARBITER])
+        confirmed_at = self.world.now
+        self.world.run_until(lambda: not self.revision.fences, 2 * FAILOVER)
+        assert_that(self.heir.config.systems["ipx"].lease, less_than(self.world.now - confirmed_at))
+
+    def test_system_without_a_fence_changes_again_at_once(self):
+        self.start(system(exclusive=True, type="failover", data=[ONE], order=[OWNER, HEIR]))
+        self.commit(rename)
+        self.commit(regroup)
+        assert_that(self.revision.file, equal_to(self.file))
