@@ -23,11 +23,13 @@ SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8,seeds-from-$(milli
 RUNS ?= 4
 FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
+ROUNDS ?= 20
+SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
-.PHONY: schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
+.PHONY: chaos schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -109,6 +111,9 @@ seeds-from-0: DIVISOR = 1
 seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000: DIVISOR = 10
 seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
 seeds-from-8000000: DIVISOR = 3
+
+chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time (root; about 4 minutes)
+	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %)
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
 	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)

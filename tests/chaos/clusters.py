@@ -1,0 +1,121 @@
+"""The clusters that rounds are played on: their hosts, resources and configuration."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from pathlib import Path
+from typing import Any, NamedTuple
+
+SERVICE = str(Path(__file__).with_name("service.sh"))
+CLIENT = "client"
+WITNESS = "witness"
+VIP_RANGE = "10.77.0.128/25"
+SPARE_VIP = "10.77.0.199"
+KERNEL_LEASE = 3  # seconds, like the following
+EXCLUSIVE_LEASE = 7
+FENCED_LEASE = 12
+# These keep a node's files in the lab's directory. `flip config` does not print them.
+NODE_LOCAL = {"key_file": "key", "state_dir": "state-{id}", "control": "{id}.sock"}
+
+Json = dict[str, Any]
+
+
+class Kind(StrEnum):
+    """The things about which docs/guarantees.md makes promises."""
+
+    ORDINARY = "ordinary VIP"
+    PAIR = "witness pair"
+    EXCLUSIVE = "exclusive system"
+    FENCED = "fenced system"
+    ROLE = "role check"
+
+
+class Resource(NamedTuple):
+    """A VIP or a service, and the name that its system has at first."""
+
+    name: str
+    kind: Kind
+    system: str
+
+    @property
+    def is_vip(self) -> bool:
+        return self.name[0].isdigit()
+
+    @property
+    def is_exclusive(self) -> bool:
+        return self.kind in (Kind.EXCLUSIVE, Kind.FENCED)
+
+
+class Cluster(NamedTuple):
+    """A cluster at the start of a round. Hosts are single letters.
+
+    :ivar resources: faults aim mostly at the owner of the first.
+    :ivar spare: a host that the operator may add.
+    """
+
+    name: str
+    servers: str
+    resources: tuple[Resource, ...]
+    voters: str = ""
+    arbiter: str = ""
+    spare: str = ""
+
+    @property
+    def hosts(self) -> str:
+        return self.servers + self.spare
+
+    @property
+    def kind(self) -> Kind:
+        return self.resources[0].kind
+
+
+VIPS = tuple(Resource(f"10.77.0.{number}", Kind.ORDINARY, "ip") for number in (130, 131, 132))
+PAIR_VIPS = tuple(vip._replace(kind=Kind.PAIR) for vip in VIPS[:2])
+JOB = Resource("job", Kind.EXCLUSIVE, "jobs")
+EXCLUSIVE_VIP = Resource("10.77.0.140", Kind.EXCLUSIVE, "sole")
+DATABASE = Resource("db", Kind.FENCED, "store")
+PRIMARY_VIP = Resource("10.77.0.150", Kind.ROLE, "writer")
+
+PAIR = Cluster("pair", "ab", PAIR_VIPS)
+TRIO = Cluster("trio", "abc", (JOB, EXCLUSIVE_VIP, *VIPS), voters="abc", spare="d")
+FIVE = Cluster("five", "abcde", (JOB, EXCLUSIVE_VIP, *VIPS), voters="abcde")
+FENCED = Cluster("fenced", "abc", (DATABASE, *VIPS), voters="abc", spare="d")
+REPLICAS = Cluster("replicas", "abc", (PRIMARY_VIP,), arbiter="c")
+
+
+def configuration(cluster: Cluster, addresses: dict[str, str]) -> Json:
+    """Return the file that all nodes start with. Failure detection has its default timers."""
+    systems: Json = {}
+    for resource in cluster.resources:
+        system = systems.setdefault(resource.system, _system(resource, cluster))
+        system["data"].append(resource.name)
+    servers = {
+        host: {"ip": addresses[host], "systems": [] if host == cluster.arbiter else [*systems]}
+        for host in cluster.servers
+    }
+    file = {**NODE_LOCAL, "servers": servers, "cluster": {"system": systems}}
+    if cluster.kind is Kind.PAIR:
+        file["witness"] = {"ping": [addresses[WITNESS]]}
+    return file
+
+
+def _system(resource: Resource, cluster: Cluster) -> Json:
+    system: Json = {"type": "failover", "data": []}
+    if resource.is_vip:
+        system.update(provider="address", config={"interface": "eth0"})
+    else:
+        system.update(alive=SERVICE, down=SERVICE, hook_timeout=2000)
+    if resource.is_exclusive:
+        system.update(exclusive=True, voters=[*cluster.voters])
+    else:
+        system["config"]["kernel_lease"] = KERNEL_LEASE * 1000
+    match resource.kind:
+        case Kind.ORDINARY | Kind.PAIR:
+            system.update(type="shard")
+        case Kind.EXCLUSIVE:
+            system.update(lease=EXCLUSIVE_LEASE * 1000)
+        case Kind.FENCED:
+            system.update(lease=FENCED_LEASE * 1000, hook_timeout=120_000, fence="watchdog")
+        case Kind.ROLE:
+            system.update(check={"role": True, "standby": 10, "run": [SERVICE]})
+    return system

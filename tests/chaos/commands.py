@@ -1,0 +1,122 @@
+"""The operator's commands. Each is a `Step`, which goes on while later faults strike.
+
+flip may refuse a command during a fault. The operator never uses `--force`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tests.chaos import edits
+from tests.chaos.clusters import NODE_LOCAL, Json
+from tests.chaos.lab import Lab
+from tests.chaos.observers import NoVerdict
+from tests.chaos.timeline import Verb
+from tests.launcher import tail
+
+INVALID = 2  # the exit status for wrong arguments or a wrong file
+
+
+def drain(lab: Lab, host: str) -> None:
+    _start(lab, host, "drain")
+
+
+def restart(lab: Lab, host: str) -> None:
+    _start(lab, host, "restart")
+
+
+def move(lab: Lab, host: str) -> None:
+    target = lab.random.choice(lab.peers(host))
+    _start(lab, host, "move", lab.cluster.resources[0].name, target)
+
+
+def rename(lab: Lab, host: str) -> None:
+    with _changing(lab, host) as file:
+        edits.rename(file, lab.cluster.resources[0])
+
+
+def add_data_point(lab: Lab, host: str) -> None:
+    with _changing(lab, host) as file:
+        edits.add_data_point(file, beside=lab.cluster.resources[0])
+
+
+def shorten_lease(lab: Lab, host: str) -> None:
+    with _changing(lab, host) as file:
+        edits.shorten_lease(file, lab.cluster.resources[0])
+
+
+def toggle_voter(lab: Lab, host: str) -> None:
+    with _changing(lab, host) as file:
+        edits.toggle_voter(file, host)
+
+
+def remove_server(lab: Lab, host: str) -> None:
+    with _changing(lab, lab.random.choice(lab.peers(host))) as file:
+        edits.remove_server(file, host)
+        lab.observers.begin(host, Verb.REMOVED)
+
+
+def rename_and_remove(lab: Lab, host: str) -> None:
+    with _changing(lab, lab.random.choice(lab.peers(host))) as file:
+        edits.rename(file, lab.cluster.resources[0])
+        edits.remove_server(file, host)
+        lab.observers.begin(host, Verb.REMOVED)
+
+
+def add_server(lab: Lab, host: str) -> None:
+    """Add the spare host, and start it once the change is committed."""
+    lab.observers.begin(host, Verb.DOWN)
+    with _changing(lab, lab.random.choice(lab.members())) as file:
+        edits.add_server(file, host, lab.hosts[host].address)
+    await_success(lab)
+    machine = lab.machines[host]
+    machine.file = lab.directory / f"{host}.json"
+    machine.file.write_text(json.dumps(file | NODE_LOCAL))
+    lab.start(host)
+
+
+def await_success(lab: Lab) -> None:
+    """Wait for the latest command, without which the story would not test what it is meant to."""
+    name, process = list(lab.commands.items())[-1]
+    lab.wait(lambda: not process.running, f"command {name}")
+    if process.wait(0):
+        raise NoVerdict(f"command {name} has failed: {tail(process.log, 3)}")
+
+
+def await_all(lab: Lab) -> None:
+    """Wait until all commands have ended, and check that they were real attempts."""
+    lab.wait(lambda: not lab.observers.state().hosts(Verb.RUNS), "the commands to end")
+    statuses = [process.wait(0) for process in lab.commands.values()]
+    if INVALID in statuses:
+        raise NoVerdict("a command was invalid")
+    if len(statuses) == len(lab.steps) and all(statuses):
+        raise NoVerdict("there was no fault, and no command succeeded")
+
+
+def _start(lab: Lab, host: str, *words: str) -> None:
+    name = f"{len(lab.commands) + 1}-{words[0]}"
+    lab.observers.begin(host, Verb.RUNS, name)
+    lab.commands[name] = lab.machines[host].flip(lab.directory / f"{name}.log", *words)
+
+
+@contextmanager
+def _changing(lab: Lab, host: str) -> Iterator[Json]:
+    """Yield a node's configuration for editing, and then apply it there."""
+    path = lab.directory / f"{len(lab.commands) + 1}-apply.json"
+
+    def download() -> bool:
+        path.unlink(missing_ok=True)
+        return lab.machines[host].flip(path, "config").wait(10) == 0
+
+    lab.wait(download, f"the configuration of {host}")
+    text = re.sub(r"(?m)^\s*//.*", "", path.read_text())
+    file, _ = json.JSONDecoder().raw_decode(text, text.index("{"))  # notes may surround it
+    yield file
+    path.write_text(json.dumps(file, indent=2))
+    lab.observers.begin("".join(sorted(file["servers"])), Verb.SERVERS)
+    for voters in edits.voter_lists(file):
+        lab.observers.begin("".join(sorted(voters)), Verb.VOTERS)
+    _start(lab, host, "apply", str(path), "--yes")

@@ -1,0 +1,58 @@
+"""The edits that an operator makes to a configuration file."""
+
+from __future__ import annotations
+
+from tests.chaos.clusters import SPARE_VIP, Json, Resource
+
+
+def systems(file: Json) -> Json:
+    return file["cluster"]["system"]
+
+
+def system_name(file: Json, resource: Resource) -> str:
+    return next(name for name, system in systems(file).items() if resource.name in system["data"])
+
+
+def voter_lists(file: Json) -> list[list[str]]:
+    return [system["voters"] for system in systems(file).values() if "voters" in system]
+
+
+def rename(file: Json, resource: Resource) -> None:
+    old = system_name(file, resource)
+    new = f"{old}2"
+    systems(file)[new] = systems(file).pop(old)
+    for server in file["servers"].values():
+        server["systems"] = [new if name == old else name for name in server.get("systems", [])]
+
+
+def add_data_point(file: Json, beside: Resource) -> None:
+    system = systems(file)[system_name(file, beside)]
+    system["data"].append(SPARE_VIP if beside.is_vip else "spare")
+
+
+def shorten_lease(file: Json, resource: Resource) -> None:
+    systems(file)[system_name(file, resource)]["lease"] -= 1000
+
+
+def toggle_voter(file: Json, host: str) -> None:
+    for voters in voter_lists(file):
+        if host in voters:
+            voters.remove(host)
+        else:
+            voters.append(host)
+
+
+def add_server(file: Json, host: str, address: str) -> None:
+    file["servers"][host] = {"ip": address, "systems": [*systems(file)]}
+
+
+def remove_server(file: Json, host: str) -> None:
+    """Remove a server, and every reference to it."""
+    del file["servers"][host]
+    for system in systems(file).values():
+        system.pop("prefer", None)
+        for setting in ("voters", "order"):
+            if host in system.get(setting, []):
+                system[setting].remove(host)
+        if system.get("order") == []:
+            del system["order"]

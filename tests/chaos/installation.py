@@ -1,0 +1,50 @@
+"""The copy of flip that the nodes run, and the defects that can be planted in it.
+
+With a copy, flip needs no switch for a defect, and the checkout can change during a campaign.
+"""
+
+from __future__ import annotations
+
+import compileall
+import shutil
+from pathlib import Path
+from typing import NamedTuple
+
+from flip.version import version
+from tests.end_to_end.releases import ROOT
+
+OLD_RELEASE = "61165770"
+
+
+class Defect(NamedTuple):
+    """A method that does nothing but return a constant."""
+
+    module: str
+    method: str
+    result: object
+
+
+DEFECTS = {
+    "ignored-grants": Defect("flip.exclusive.voter", "_Ledger.is_free", True),
+    "no-failover": Defect("flip.membership.roster", "Roster.accuse", None),
+}
+
+
+class Versions(NamedTuple):
+    """The directories from which nodes import flip."""
+
+    new: Path
+    old: Path | None
+
+
+def install(directory: Path, defect: Defect | None) -> Path:
+    """Copy this checkout's flip into a directory, and return that directory."""
+    for package in ("flip", "twisted"):
+        shutil.copytree(ROOT / package, directory / package)
+    (directory / "PKG-INFO").write_text(f"Name: flip\nVersion: {version()}\n")
+    if defect is not None:
+        source = directory.joinpath(*defect.module.split(".")).with_suffix(".py")
+        with source.open("a") as file:
+            file.write(f"\n{defect.method} = lambda *args, **keywords: {defect.result!r}\n")
+    compileall.compile_dir(directory, quiet=1)
+    return directory

@@ -1,0 +1,110 @@
+"""Collects the events of a round: from the kernels, the services, the client and the lab itself."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from pathlib import Path
+
+from tests.chaos.clusters import CLIENT, Cluster
+from tests.chaos.timeline import Event, Fact, State, Timeline, Verb, replay
+from tests.end_to_end.releases import ROOT
+from tests.network.namespaces import Host
+
+CLOCK_STEP = 0.5  # seconds; flip reacts to a larger one, and the services' logs would be off
+
+
+class NoVerdict(Exception):
+    """The lab has failed to inject a fault or to observe, so the round cannot pass."""
+
+
+class Observers:
+    """The observing processes and their logs.
+
+    :ivar processes: by host. They stand for its kernel, and so survive its loss of power.
+    """
+
+    def __init__(self, cluster: Cluster, directory: Path) -> None:
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.began = time.monotonic()
+        self._epoch = time.time() - self.began
+        self._cluster = cluster
+        self._directory = directory
+        self._vips = [resource.name for resource in cluster.resources if resource.is_vip]
+        self._noted: list[Event] = []
+
+    def start(self, hosts: Mapping[str, Host]) -> None:
+        programs = {CLIENT: ["tests/chaos/client.py", *self._vips]}
+        for name in self._cluster.hosts:
+            programs[name] = ["benchmarks/failover/responder.py", str(ord(name))]
+        for name, program in programs.items():
+            command = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-P", *program]
+            with (self._directory / f"{name}.addresses").open("w") as log:
+                self.processes[name] = hosts[name].popen(
+                    *command, stdin=subprocess.PIPE, stdout=log, cwd=ROOT
+                )
+
+    def check(self) -> None:
+        """Raise `NoVerdict` unless the logs can be trusted."""
+        for name, process in self.processes.items():
+            if process.poll() is not None:
+                raise NoVerdict(f"the observer on {name} has exited")
+
+    def finish(self) -> None:
+        """End the observers. Each shows by its exit that it was still working."""
+        self.check()
+        for name, process in self.processes.items():
+            process.communicate(timeout=10)
+            if process.returncode:
+                raise NoVerdict(f"the observer on {name} has failed")
+        if abs(time.time() - time.monotonic() - self._epoch) > CLOCK_STEP:
+            raise NoVerdict("the wall clock was stepped")
+
+    def begin(self, host: str, verb: Verb, target: str = "") -> None:
+        """Record something that the lab has done."""
+        self._noted.append(Event(time.monotonic(), True, Fact(host, verb, target)))
+
+    def end(self, *verbs: Verb, host: str | None = None, target: str | None = None) -> None:
+        """End the facts with these verbs: all of them, or those of one host or target."""
+        now = time.monotonic()
+        for fact in self.state().facts:
+            if fact.verb in verbs and host in (None, fact.host) and target in (None, fact.target):
+                self._noted.append(Event(now, False, fact))
+
+    def timeline(self) -> Timeline:
+        events = [*self._noted, *self._logged()]
+        return replay(events, time.monotonic())
+
+    def state(self) -> State:
+        return self.timeline()[-1]
+
+    def save(self) -> None:
+        """Write the timeline for a reader, with the time of day that the daemons' logs have."""
+        before: frozenset[Fact] = frozenset()
+        with (self._directory / "timeline").open("w") as file:
+            for state in self.timeline():
+                (fact,) = state.facts ^ before
+                clock = datetime.fromtimestamp(state.begin + self._epoch)
+                sign = "+" if fact in state.facts else "-"
+                print(f"{clock:%T} {state.begin - self.began:7.2f}", sign, *fact, file=file)
+                before = state.facts
+
+    def _logged(self) -> Iterator[Event]:
+        for at, sign, host, vip in self._lines(f"{CLIENT}.addresses"):
+            yield Event(float(at), sign == "+", Fact(host, Verb.ANSWERS, vip))
+        for host in self._cluster.hosts:
+            for at, sign, address in self._lines(f"{host}.addresses"):
+                if address in self._vips:
+                    yield Event(float(at), sign == "+", Fact(host, Verb.HOLDS, address))
+            for at, sign, verb, service in self._lines(f"{host}.service"):
+                yield Event(float(at) - self._epoch, sign == "+", Fact(host, Verb(verb), service))
+
+    def _lines(self, name: str) -> list[list[str]]:
+        """Return the words of each complete line of a log."""
+        path = self._directory / name
+        if not path.exists():
+            return []
+        return [line.split() for line in path.read_text().split("\n")[:-1]]

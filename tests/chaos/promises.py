@@ -1,0 +1,148 @@
+"""The checker: one function for each promise, which yields the breaches in a timeline."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from tests.chaos import bounds
+from tests.chaos.clusters import FENCED_LEASE, Kind, Resource
+from tests.chaos.expectations import (
+    deadline,
+    is_alone,
+    is_contested,
+    is_out,
+    reaches_voters,
+    servers,
+)
+from tests.chaos.timeline import State, Timeline, Verb, beginnings, between, duration, periods
+
+
+class Breach(NamedTuple):
+    """A broken promise."""
+
+    at: float
+    name: str
+    resource: Resource
+    detail: str
+
+
+def judge(timeline: Timeline, resources: Sequence[Resource]) -> list[Breach]:
+    """Return all breaches, in order of time."""
+    breaches = list(daemons_keep_running(timeline, resources[0]))
+    for resource in resources:
+        for promise in (*COMMON_PROMISES, *PROMISES[resource.kind]):
+            breaches.extend(promise(timeline, resource))
+    return sorted(breaches)
+
+
+def never_two_owners(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def owners(state: State) -> list[str]:
+        return sorted(state.hosts(Verb.HOLDS, resource.name))
+
+    tolerance = bounds.KERNEL_SKEW if resource.is_vip else 0.0
+    for period in periods(timeline, lambda state: len(owners(state)) > 1):
+        if duration(period) > tolerance:
+            detail = f"on {' and '.join(owners(period[0]))} for {duration(period):.2f} s"
+            yield Breach(period[0].begin, "two owners", resource, detail)
+
+
+def served_in_time(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for period in _overdue(timeline, resource, is_out):
+        yield Breach(period[0].begin, "outage", resource, f"for {duration(period):.1f} s")
+
+
+def one_owner_after_repair(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for period in _overdue(timeline, resource, is_contested):
+        detail = f"for {duration(period):.1f} s without a fault"
+        yield Breach(period[0].begin, "two owners", resource, detail)
+
+
+def daemons_keep_running(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for state, fact in beginnings(timeline, Verb.EXITED):
+        if not state.has(fact.host, Verb.REMOVED):
+            yield Breach(state.begin, "daemon exited", resource, f"on {fact.host}")
+
+
+def acquired_only_with_quorum(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for at, host in _acquisitions(timeline, resource):
+        noticed = bounds.isolation(len(servers(timeline[-1]))) + bounds.ALLOWANCE
+        before = between(timeline, at - noticed, at)
+        if all(is_alone(state, host, resource) for state in before):
+            yield Breach(at, "acquired without quorum", resource, f"on {host}")
+
+
+def expires_without_daemon(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for at, host in _kept(timeline, resource, Verb.DOWN, bounds.KERNEL_EXPIRY):
+        yield Breach(at, "not expired", resource, f"on {host}")
+
+
+def only_on_the_primary(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for at, host in _acquisitions(timeline, resource):
+        before = between(timeline, at - bounds.DEMOTION - bounds.ALLOWANCE, at)
+        if not any(state.has(host, Verb.PRIMARY) for state in before):
+            yield Breach(at, "not the primary", resource, f"acquired by {host}")
+    longest = bounds.DEMOTION + bounds.KERNEL_EXPIRY  # the daemon may die just before it knows
+    for at, host in _kept(timeline, resource, Verb.STANDBY, longest):
+        yield Breach(at, "not the primary", resource, f"kept by {host}")
+
+
+def no_needless_reset(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for state, fact in beginnings(timeline, Verb.RESET):
+        last_lease = between(timeline, state.begin - FENCED_LEASE, state.begin)
+        if not _needs_reset(last_lease, fact.host, resource):
+            yield Breach(state.begin, "needless reset", resource, f"of {fact.host}")
+
+
+COMMON_PROMISES = (served_in_time, acquired_only_with_quorum)
+PROMISES = {
+    Kind.ORDINARY: (one_owner_after_repair, expires_without_daemon),
+    Kind.PAIR: (one_owner_after_repair, expires_without_daemon),
+    Kind.EXCLUSIVE: (never_two_owners,),
+    Kind.FENCED: (never_two_owners, no_needless_reset),
+    Kind.ROLE: (only_on_the_primary, expires_without_daemon),
+}
+
+
+def _overdue(
+    timeline: Timeline, resource: Resource, is_wrong: Callable[[State, Resource], bool]
+) -> Iterator[Timeline]:
+    """Yield the wrong periods that pass a deadline. A brief one is a handover, as in a failback."""
+    for period in periods(timeline, lambda state: is_wrong(state, resource)):
+        is_late = any(state.end > deadline(state, resource) for state in period)
+        if is_late and duration(period) > bounds.ALLOWANCE:
+            yield period
+
+
+def _acquisitions(timeline: Timeline, resource: Resource) -> Iterator[tuple[float, str]]:
+    for state, fact in beginnings(timeline, Verb.HOLDS):
+        if fact.target == resource.name:
+            yield state.begin, fact.host
+
+
+def _kept(
+    timeline: Timeline, resource: Resource, verb: Verb, limit: float
+) -> Iterator[tuple[float, str]]:
+    """Yield when and where a resource stayed beyond a limit on a host that `verb` applies to."""
+
+    def keeps(host: str, state: State) -> bool:
+        return state.has(host, verb) and state.has(host, Verb.HOLDS, resource.name)
+
+    for host in {host for _, host in _acquisitions(timeline, resource)}:
+        for period in periods(timeline, partial(keeps, host)):
+            if duration(period) > limit + bounds.ALLOWANCE:
+                yield period[0].begin, host
+
+
+def _needs_reset(last_lease: Timeline, host: str, resource: Resource) -> bool:
+    """Return whether a host could neither stop a resource nor keep its lease."""
+    latest = last_lease[-1]
+    if latest.has(host, Verb.UNGUARDED):
+        return any(state.has(host, Verb.HOLDS, resource.name) for state in last_lease)
+    if not latest.has(host, Verb.STOPPING, resource.name):
+        return False
+    if any(state.has(host, Verb.DOWN) for state in last_lease):
+        return True
+    without_voters = periods(last_lease, lambda state: not reaches_voters(state, host))
+    return sum(map(duration, without_voters)) > bounds.VOTER_OUTAGE

@@ -1,0 +1,105 @@
+"""The output of a campaign: a few lines for each round, and a table at the end."""
+
+from __future__ import annotations
+
+import textwrap
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import product
+
+from tests.chaos import bounds
+from tests.chaos.clusters import Kind, Resource
+from tests.chaos.expectations import bound, is_out
+from tests.chaos.installation import OLD_RELEASE
+from tests.chaos.rounds import Result
+from tests.chaos.timeline import Verb, beginnings
+
+ROW = "{:<17}{:>7}{:>7}{:>14}{:>17}{:>17}{:>8}"
+HEADINGS = ("", "rounds", "mixed", "acquisitions", "one failure", "any faults", "broken")
+
+
+def verdict(result: Result) -> str:
+    if result.breaches:
+        return "BROKEN"
+    return "NO VERDICT" if result.problem else "ok"
+
+
+def describe(result: Result) -> Iterator[str]:
+    """Yield a line about a round, and one for each thing that went wrong."""
+    old = f" ({', '.join(result.old)} old)" if result.old else ""
+    steps = ", ".join(f"{step} {host}" for step, host in result.steps)
+    title = f"{result.cluster.name}{old}, {result.story.__name__}: {steps}".replace("_", " ")
+    yield f"seed {result.seed}: {verdict(result)}: {title}"
+    for at, name, resource, detail in result.breaches:
+        yield f"    {name} at {at - result.began:.1f} s: {resource.name} ({resource.kind}) {detail}"
+    if result.problem:
+        yield f"    incomplete: {result.problem}"
+
+
+def failure(result: Result, defect: str | None) -> Iterator[str]:
+    """Yield what a reader needs to investigate a round."""
+    plant = f" PLANT={defect}" if defect else ""
+    yield from describe(result)
+    yield f"    evidence: {result.directory}/timeline, and the logs beside it"
+    yield f"    repeat:   make chaos SEED={result.seed} ROUNDS=1{plant}"
+
+
+def summary(results: Sequence[Result]) -> Iterator[str]:
+    """Yield the table, and what the rounds have covered."""
+    yield ROW.format(*HEADINGS)
+    for kind in Kind:
+        yield _row(kind, results)
+    yield ""
+    yield f"Times are the longest wait for service / its bound; {bounds.ALLOWANCE:g} s more pass."
+    yield f"Mixed rounds have nodes of {OLD_RELEASE}."
+    yield _tally("Steps", (step for result in results for step, _ in result.steps))
+    commands = [command for result in results for command in result.commands]
+    yield _tally("Commands that succeeded", (name for name, status in commands if not status))
+    yield _tally("Commands refused or cut short", (name for name, status in commands if status))
+    yield f"Slow stops: {_count(results, Verb.STOPPING)}. Resets: {_count(results, Verb.RESET)}."
+    yield _tally("Breaches", (breach.name for result in results for breach in result.breaches))
+    yield _tally("Rounds", map(verdict, results))
+
+
+def _row(kind: Kind, results: Sequence[Result]) -> str:
+    rounds = [result for result in results if _resources(result, kind)]
+    mixed = sum(bool(result.old) for result in rounds)
+    acquisitions = sum(_acquisitions(result, kind) for result in rounds)
+    failover = _longest(_waits(rounds, kind, alone=True))
+    recovery = _longest(_waits(rounds, kind, alone=False))
+    broken = sum(kind in {breach.resource.kind for breach in result.breaches} for result in rounds)
+    return ROW.format(kind, len(rounds), mixed, acquisitions, failover, recovery, broken)
+
+
+def _resources(result: Result, kind: Kind) -> list[Resource]:
+    return [resource for resource in result.cluster.resources if resource.kind is kind]
+
+
+def _acquisitions(result: Result, kind: Kind) -> int:
+    names = {resource.name for resource in _resources(result, kind)}
+    acquired = beginnings(result.timeline, Verb.HOLDS)
+    return sum(fact.target in names and state.begin > result.settled for state, fact in acquired)
+
+
+def _waits(results: Iterable[Result], kind: Kind, alone: bool) -> Iterator[tuple[float, float]]:
+    """Yield each wait for service with its bound: those after single failures, or the others."""
+    for result in results:
+        for state, resource in product(result.timeline, _resources(result, kind)):
+            counts = state.begin > result.settled and bool(state.hosts(Verb.FAILS_ALONE)) == alone
+            if counts and is_out(state, resource):
+                yield state.end - state.disturbed, bound(state, resource)
+
+
+def _longest(waits: Iterable[tuple[float, float]]) -> str:
+    longest = max(waits, default=None)
+    return "-" if longest is None else "{:.1f} / {:.1f} s".format(*longest)
+
+
+def _count(results: Iterable[Result], verb: Verb) -> int:
+    return sum(len(list(beginnings(result.timeline, verb))) for result in results)
+
+
+def _tally(title: str, names: Iterable[str]) -> str:
+    counts = ", ".join(f"{count} {name}" for name, count in Counter(names).most_common())
+    text = f"{title}: {counts or 'none'}."
+    return textwrap.fill(text, 100, subsequent_indent="    ").replace("_", " ")

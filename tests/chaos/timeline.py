@@ -1,0 +1,133 @@
+"""The record of a round: facts that begin and end, and the states between those events.
+
+Times are seconds of the monotonic clock, which all namespaces share.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from enum import StrEnum, auto
+from itertools import groupby
+from typing import NamedTuple
+
+
+class Verb(StrEnum):
+    """What a fact says about its host."""
+
+    # Observed:
+    HOLDS = auto()  # its kernel has the VIP, or its service runs
+    ANSWERS = auto()  # it answers the client at the VIP
+    STOPPING = auto()  # its service is in a slow stop
+    RESET = auto()  # its watchdog device has expired
+    EXITED = auto()  # its daemon has ended unasked
+    # Caused by the lab:
+    OLD = auto()  # it runs the previous release
+    OFF = auto()
+    DOWN = auto()  # its daemon is dead, frozen or starting
+    LEAVING = auto()  # its daemon was told to stop
+    UNGUARDED = auto()  # its lease watchdog is dead or frozen too
+    CUT = auto()  # its datagrams do not reach the target
+    NO_TCP = auto()
+    LOSSY = auto()
+    RUNS = auto()  # an operator's command
+    REMOVED = auto()  # the operator has tried to remove its server
+    PRIMARY = auto()
+    STANDBY = auto()
+    STALE = auto()  # its database claims to be the primary, but was replaced
+    SILENT = auto()  # its database does not answer
+    FAILS_ALONE = auto()  # its failure is the only one, in a settled cluster
+    # These have several hosts, one letter each: a list that is, or may be, configured.
+    SERVERS = auto()
+    VOTERS = auto()
+
+
+class Fact(NamedTuple):
+    """A statement, such as "a holds db" or "a cut b"."""
+
+    host: str
+    verb: Verb
+    target: str = ""
+
+    @property
+    def disturbs(self) -> bool:
+        """True if flip gets time to react when this fact begins or ends."""
+        return self.verb not in (Verb.HOLDS, Verb.ANSWERS)
+
+
+class Event(NamedTuple):
+    """The beginning or the end of a fact."""
+
+    at: float
+    begins: bool
+    fact: Fact
+
+
+class State(NamedTuple):
+    """The facts between two events.
+
+    :ivar disturbed: the time of the last fault, repair or command.
+    """
+
+    begin: float
+    end: float
+    facts: frozenset[Fact]
+    disturbed: float
+
+    def has(self, host: str, verb: Verb, target: str = "") -> bool:
+        return Fact(host, verb, target) in self.facts
+
+    def hosts(self, verb: Verb, target: str | None = None) -> set[str]:
+        """Return the hosts of the facts with a verb, and with a target if one is given."""
+        return {
+            fact.host for fact in self.facts if fact.verb is verb and target in (None, fact.target)
+        }
+
+
+Timeline = Sequence[State]
+
+
+def replay(events: Iterable[Event], end: float) -> Timeline:
+    """Return the states from the first event until `end`. Repeated events change nothing."""
+    states: list[State] = []
+    facts: frozenset[Fact] = frozenset()
+    disturbed = 0.0
+    for at, begins, fact in sorted(events, key=lambda event: event.at):
+        if begins == (fact in facts):
+            continue
+        facts ^= {fact}
+        if fact.disturbs:
+            disturbed = at
+        if states:
+            states[-1] = states[-1]._replace(end=at)
+        states.append(State(at, end, facts, disturbed))
+    return states
+
+
+def periods(timeline: Timeline, condition: Callable[[State], bool]) -> Iterator[Timeline]:
+    """Yield each unbroken run of states that meet a condition."""
+    for is_met, states in groupby(timeline, condition):
+        if is_met:
+            yield list(states)
+
+
+def duration(period: Timeline) -> float:
+    return period[-1].end - period[0].begin
+
+
+def between(timeline: Timeline, begin: float, end: float) -> Timeline:
+    """Return the part of a timeline between two times."""
+    return [
+        state._replace(begin=max(state.begin, begin), end=min(state.end, end))
+        for state in timeline
+        if state.end > begin and state.begin < end
+    ]
+
+
+def beginnings(timeline: Timeline, verb: Verb) -> Iterator[tuple[State, Fact]]:
+    """Yield the facts with a verb, each with the state in which it begins."""
+    before: frozenset[Fact] = frozenset()
+    for state in timeline:
+        for fact in state.facts - before:
+            if fact.verb is verb:
+                yield state, fact
+        before = state.facts
