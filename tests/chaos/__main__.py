@@ -57,15 +57,7 @@ def main() -> int:
     print("", *report.summary(results), sep="\n")
     for result in failed:
         print("", *report.failure(result, options.plant), sep="\n")
-    return exit_status(results, options.rounds)
-
-
-def exit_status(results: Sequence[Result], rounds: int) -> int:
-    if any(result.breaches for result in results):
-        return 1
-    if len(results) < rounds:
-        return 130
-    return 0 if all(result.has_passed for result in results) else 2
+    return report.exit_status(results, options.rounds)
 
 
 def _parse_arguments() -> argparse.Namespace:

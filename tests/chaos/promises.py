@@ -74,17 +74,25 @@ def acquired_only_with_quorum(timeline: Timeline, resource: Resource) -> Iterato
 
 
 def expires_without_daemon(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
-    for at, host in _kept(timeline, resource, Verb.DOWN, bounds.KERNEL_EXPIRY):
+    def is_down(state: State, host: str) -> bool:
+        return state.has(host, Verb.DOWN)
+
+    for at, host in _kept(timeline, resource, is_down, bounds.KERNEL_EXPIRY):
         yield Breach(at, "not expired", resource, f"on {host}")
 
 
-def only_on_the_primary(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+def acquired_only_by_the_primary(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     for at, host in _acquisitions(timeline, resource):
         before = between(timeline, at - bounds.DEMOTION - bounds.ALLOWANCE, at)
         if not any(state.has(host, Verb.PRIMARY) for state in before):
             yield Breach(at, "not the primary", resource, f"acquired by {host}")
-    longest = bounds.DEMOTION + bounds.KERNEL_EXPIRY  # the daemon may die just before it knows
-    for at, host in _kept(timeline, resource, Verb.STANDBY, longest):
+
+
+def released_by_a_standby(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def is_demoted(state: State, host: str) -> bool:
+        return state.has(host, Verb.STANDBY) and not state.has(host, Verb.DOWN)
+
+    for at, host in _kept(timeline, resource, is_demoted, bounds.DEMOTION):
         yield Breach(at, "not the primary", resource, f"kept by {host}")
 
 
@@ -101,7 +109,7 @@ PROMISES = {
     Kind.PAIR: (one_owner_after_repair, expires_without_daemon),
     Kind.EXCLUSIVE: (never_two_owners,),
     Kind.FENCED: (never_two_owners, no_needless_reset),
-    Kind.ROLE: (only_on_the_primary, expires_without_daemon),
+    Kind.ROLE: (acquired_only_by_the_primary, released_by_a_standby, expires_without_daemon),
 }
 
 
@@ -122,12 +130,12 @@ def _acquisitions(timeline: Timeline, resource: Resource) -> Iterator[tuple[floa
 
 
 def _kept(
-    timeline: Timeline, resource: Resource, verb: Verb, limit: float
+    timeline: Timeline, resource: Resource, must_lose: Callable[[State, str], bool], limit: float
 ) -> Iterator[tuple[float, str]]:
-    """Yield when and where a resource stayed beyond a limit on a host that `verb` applies to."""
+    """Yield when and where a resource stayed beyond a limit on a host that must lose it."""
 
     def keeps(host: str, state: State) -> bool:
-        return state.has(host, verb) and state.has(host, Verb.HOLDS, resource.name)
+        return must_lose(state, host) and state.has(host, Verb.HOLDS, resource.name)
 
     for host in {host for _, host in _acquisitions(timeline, resource)}:
         for period in periods(timeline, partial(keeps, host)):

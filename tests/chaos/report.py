@@ -24,6 +24,14 @@ def verdict(result: Result) -> str:
     return "NO VERDICT" if result.problem else "ok"
 
 
+def exit_status(results: Sequence[Result], rounds: int) -> int:
+    if any(result.breaches for result in results):
+        return 1
+    if len(results) < rounds:
+        return 130
+    return 0 if all(result.has_passed for result in results) else 2
+
+
 def describe(result: Result) -> Iterator[str]:
     """Yield a line about a round, and one for each thing that went wrong."""
     old = f" ({', '.join(result.old)} old)" if result.old else ""

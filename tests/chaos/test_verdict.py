@@ -1,0 +1,53 @@
+"""What keeps `make chaos` from passing without having tested the guarantees."""
+
+import subprocess
+from pathlib import Path
+from pkgutil import resolve_name
+
+from hamcrest import assert_that, calling, contains_string, equal_to, raises
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.chaos import bounds
+from tests.chaos.clusters import JOB, TRIO, Kind
+from tests.chaos.installation import DEFECTS
+from tests.chaos.observers import NoVerdict, Observers
+from tests.chaos.promises import Breach
+from tests.chaos.report import exit_status
+from tests.chaos.rounds import Result
+from tests.chaos.stories import one_failure
+from tests.end_to_end.releases import ROOT
+
+
+def result(**fields):
+    return Result(0, TRIO, one_failure, Path(), **fields)
+
+
+class VerdictTests(SynchronousTestCase):
+    def test_campaign_passes_only_if_every_round_has_ended_and_passed(self):
+        broken = result(breaches=[Breach(0, "outage", JOB, "")])
+        others = ([result()], [broken], [result(problem="no observer")], [])
+        statuses = [exit_status([result(), *other], rounds=2) for other in others]
+        assert_that(statuses, equal_to([0, 1, 2, 130]))
+
+    def test_round_whose_observer_has_exited_has_no_verdict(self):
+        observers = Observers(TRIO, Path())
+        observers.processes["a"] = subprocess.Popen(["true"])
+        observers.processes["a"].wait()
+        assert_that(calling(observers.finish), raises(NoVerdict))
+
+    def test_defects_replace_methods_that_exist(self):
+        for defect in DEFECTS.values():
+            assert_that(callable(resolve_name(f"{defect.module}:{defect.method}")))
+
+    def test_bounds_are_figures_of_the_page(self):
+        page = (ROOT / "docs/guarantees.md").read_text()
+        figures = (
+            bounds.failover(Kind.ORDINARY, 3),
+            bounds.failover(Kind.FENCED, 3),
+            bounds.recovery(Kind.ORDINARY, 3),
+            bounds.isolation(3),
+            bounds.KERNEL_EXPIRY,
+            bounds.DEMOTION,
+        )
+        for seconds in figures:
+            assert_that(page, contains_string(f" {seconds:.1f} s"))
