@@ -140,7 +140,7 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         hook_timeout=exclusive.hook_timeout(system) / 1000,
         hook_concurrency=int(value("hook_concurrency")),
         remove_on_start=value("remove_on_start"),
-        on_isolation="release" if is_exclusive else system.get("on_isolation", "hold"),
+        on_isolation=system.get("on_isolation", "release" if is_exclusive else "hold"),
         alive_attempts=int(value("alive_attempts")),
         retry_after=value("retry_after") / 1000,
         exclusive=is_exclusive,

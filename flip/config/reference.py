@@ -131,7 +131,7 @@ groups; a preferred server that does not list the system |
 hooks or units; \
 a data point that is not an IP address; a duplicate \
 address |
-| exclusive systems | the type `replicate`; `"on_isolation": "hold"`; a `quorum` that is not a \
+| exclusive systems | the type `replicate`; a `quorum` that is not a \
 majority; a lease that is too short; a data point longer than 256 bytes; more than 15 servers \
 without `voters` |
 

@@ -172,8 +172,9 @@ SYSTEM = (
         one_of("hold", "release"),
         None,
         "Whether a node that loses quorum keeps its resources or releases them. With `hold`,"
-        " both sides of a network partition can serve a resource (split brain).",
-        "`hold`; an exclusive system always releases",
+        " both sides of a network partition can serve a resource (split brain), unless the system"
+        " is exclusive: its owner then serves only as long as its lease allows.",
+        "`hold`; `release` in an exclusive system",
     ),
     Setting(
         "alive_attempts",

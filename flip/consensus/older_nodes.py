@@ -9,6 +9,7 @@ which one it runs. Oldest first:
     RESTARTS       its record supports restarts, or its response names the file that it runs
     SERVICES       the feature bit `SERVICES`
     ROLE_ANSWERS   that bit, and the bit `ROLE_ANSWERS`
+    EXCLUSIVE_HOLD those bits, and the bit `EXCLUSIVE_HOLD`
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
 from flip.log import few
 from flip.membership.roster import Roster
-from flip.wire.messages import ROLE_ANSWERS, SERVICES, ConsensusResponse, RestartState
+from flip.wire.messages import EXCLUSIVE_HOLD, ROLE_ANSWERS, SERVICES, ConsensusResponse, RestartState
 
 Answers = Mapping[str, ConsensusResponse]
 NO_ANSWERS: Answers = MappingProxyType({})
@@ -39,15 +40,22 @@ def generations(roster: Roster, answers: Answers = NO_ANSWERS) -> dict[str, Gene
         answer = answers.get(id)
         features = member.features | (answer.features if answer else 0)
         if features & SERVICES:
-            by_peer[id] = (
-                Generation.ROLE_ANSWERS if features & ROLE_ANSWERS else Generation.SERVICES
-            )
+            by_peer[id] = _by_features(features)
         elif answer and answer.running:  # `Generation.FIRST` does not send this field
             by_peer[id] = Generation.RESTARTS
         elif member.record is not None:
             restarts = member.record.restart != RestartState.UNSUPPORTED
             by_peer[id] = Generation.RESTARTS if restarts else Generation.FIRST
     return by_peer
+
+
+def _by_features(features: int) -> Generation:
+    """Return the generation of a peer whose feature bits include `SERVICES`."""
+    if not features & ROLE_ANSWERS:
+        return Generation.SERVICES
+    if not features & EXCLUSIVE_HOLD:
+        return Generation.ROLE_ANSWERS
+    return Generation.EXCLUSIVE_HOLD
 
 
 def older_members(

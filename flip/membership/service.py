@@ -47,6 +47,7 @@ from flip.timers import Timers
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
     CONFIG_SUMMARIES,
+    EXCLUSIVE_HOLD,
     FORMER_LISTS,
     GRANT_POLLS,
     INCARNATIONS,
@@ -587,5 +588,5 @@ def _addresses(config: Config) -> dict[str, tuple[str, int]]:
 
 def _features() -> int:
     """Return the bits of `Record.features` that this version understands."""
-    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK
+    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | EXCLUSIVE_HOLD
     return settings | PEER_PROBES | GRANT_POLLS | CONFIG_SUMMARIES | FORMER_LISTS

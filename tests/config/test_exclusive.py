@@ -80,18 +80,6 @@ class RuleTests(ExclusiveCase):
             ),
         )
 
-    def test_holding_on_isolation_is_rejected(self) -> None:
-        self.ip["on_isolation"] = "hold"
-        assert_that(
-            self.problems(),
-            equal_to(
-                [
-                    "cluster.system.ip.on_isolation: an exclusive system must release when"
-                    " isolated; expected release, not hold"
-                ]
-            ),
-        )
-
     def test_quorum_must_be_a_majority_only_with_exclusive_systems(self) -> None:
         self.add_servers(4)
         self.description["quorum"] = 2

@@ -83,6 +83,18 @@ class OlderNodeTests(ReconfigurationCase):
         verified = with_system(self.file, verify=VERIFY)
         assert_that(self.apply(verified)["outcome"], equal_to("decided"))
 
+    def test_hold_in_an_exclusive_system_is_refused_although_each_value_is_supported(self):
+        self.running()
+        self.patch(service, "EXCLUSIVE_HOLD", 0)
+        self.restart("n2")
+        self.world.run(5)
+        both = with_system(self.file, exclusive=True, on_isolation="hold")
+        refusal = string_contains_in_order("ip.on_isolation", "n2", phrases.UNSUPPORTED)
+        for half in ({"on_isolation": "hold"}, {"exclusive": True, "on_isolation": "release"}):
+            assert_that(self.apply(with_system(self.file, **half))["outcome"], equal_to("decided"))
+            self.world.run(10)
+            assert_that(self.refused(self.apply, both, force=True), refusal)
+
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))
 

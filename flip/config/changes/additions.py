@@ -43,6 +43,7 @@ class Generation(enum.IntEnum):
     RESTARTS = 1
     SERVICES = 2
     ROLE_ANSWERS = 3
+    EXCLUSIVE_HOLD = 4
 
 
 class Form(enum.Flag):
@@ -56,6 +57,7 @@ class Form(enum.Flag):
     VERIFY_CHECKS = enum.auto()
     HOOKS_BESIDE_PROVIDER = enum.auto()
     NO_LABEL = enum.auto()
+    EXCLUSIVE_HOLD = enum.auto()
 
 
 class AcceptedSettings(NamedTuple):
@@ -89,12 +91,13 @@ _SERVICES = AcceptedSettings(
     forms=_RESTARTS.forms | Form.VERIFY_CHECKS | Form.HOOKS_BESIDE_PROVIDER | Form.NO_LABEL,
     notify_entry=NOTIFY_ENTRY | {"user"},
 )
+_ROLE_ANSWERS = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
 # What the latest generation accepts. The functions below need only the earlier ones.
-# It was released at commit 61165770, so it moves into `RELEASES` with the next new setting.
-CURRENT = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
+CURRENT = _ROLE_ANSWERS._replace(forms=_ROLE_ANSWERS.forms | Form.EXCLUSIVE_HOLD)
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {
+    Generation.ROLE_ANSWERS: _ROLE_ANSWERS,  # released at commit 61165770
     Generation.SERVICES: _SERVICES,  # released at commit f0a11edb
     Generation.RESTARTS: _RESTARTS,  # released at commit 7c2254b
     Generation.FIRST: _FIRST,
@@ -163,6 +166,9 @@ def _unsupported_in_system(
         yield from _unknown_names((*path, "keepalived_notify", at), entry, release.notify_entry)
     if isinstance(system.get("verify"), dict):
         yield from _unsupported_in_verify((*path, "verify"), system["verify"], release)
+    exclusive_hold = system.get("exclusive") and system.get("on_isolation") == "hold"
+    if exclusive_hold and Form.EXCLUSIVE_HOLD not in release.forms:
+        yield Addition((*path, "on_isolation"), '"hold" in an exclusive system')
     if "provider" in system:
         if Form.HOOKS_BESIDE_PROVIDER not in release.forms:
             yield from _hooks_beside_provider(path, system)

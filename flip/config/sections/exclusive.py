@@ -141,9 +141,6 @@ def _system_faults(
         yield ValidationIssue(
             (*path, "type"), f"{message} or failover, not {shown(system['type'])}"
         )
-    if system.get("on_isolation") == "hold":
-        message = "an exclusive system must release when isolated; expected release, not hold"
-        yield ValidationIssue((*path, "on_isolation"), message)
     yield from _voter_faults(parts, path, system)
     yield from _lease_faults(parts, path, system)
     for at, id in ids(system):
