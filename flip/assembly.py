@@ -267,6 +267,5 @@ def _checks_use_tls(config: Config) -> bool:
 
 def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:
     keep = env.history.keep if env.history else lambda number, document: None
-    return AcceptorStore(
-        stored, partial(env.disk.save, name=AGREEMENT), env.sync, env.wall, keep, env.reactor
-    )
+    save = partial(env.disk.save, name=AGREEMENT)
+    return AcceptorStore(stored, save, env.sync, env.reactor.seconds, keep, env.reactor)

@@ -319,13 +319,15 @@ class LeaseClient:
         self._notify(system, (datum,))
 
     def _checked_time(self) -> float:
-        """Return the time, but first void all leases if the wall clock has jumped.
+        """Return the time, but first void all leases if the wall clock has jumped forward.
+
+        A pause can only put the wall clock ahead, so a backward step is ignored.
 
         Use this wherever a lease is requested, extended or tested. Timers and diagnostics read the
         clock directly.
         """
         jump = self._clock_jumps.check()
-        if jump and any(permit.claimant.active for permit in self.permits.values()):
+        if jump > 0 and any(permit.claimant.active for permit in self.permits.values()):
             for permit in self.permits.values():
                 permit.claimant.forfeit()
                 permit.note_loss("a jump of the wall clock voided the lease")

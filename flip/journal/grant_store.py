@@ -83,6 +83,7 @@ class GrantStore:
     :param in_thread: runs a blocking write off the reactor thread.
     :param report: reports a one-time error to the operator.
     :param report_persistent: reports a persistent error; it is called repeatedly.
+    :param seconds: a monotonic clock, for the duration of writes; by default, `now`.
     :ivar voter: the node whose grants are all here; None if that is uncertain. After changing it,
         `drained`, `drain_scope`, `roles` or `unleased`, wait for `durable`.
     :ivar roles: the state of the systems that follow a primary, which is stored as it is.
@@ -97,6 +98,7 @@ class GrantStore:
         in_thread: InThread,
         report: Callable[[str], None],
         report_persistent: Callable[[str], None],
+        seconds: Callable[[], float] | None = None,
     ) -> None:
         self.voter: str | None = None
         self.drained: set[str] = set()
@@ -111,7 +113,7 @@ class GrantStore:
         self._now = now
         self._report = report
         self._report_persistent = report_persistent
-        self._commits = GroupCommit(self._prepare, in_thread, now)
+        self._commits = GroupCommit(self._prepare, in_thread, seconds or now)
         self._opened = False
         self._dirty = False  # whether memory has changes that no write has begun to save
 

@@ -68,8 +68,9 @@ class Journal:
         self._disk = disk
         self._now = now
         self._writer = Writer(disk, now, background)
+        seconds = None if background is None else background.clock.seconds
         self._grant_store = GrantStore(
-            disk, now, in_thread, self._writer.report, self._writer.report_persistent
+            disk, now, in_thread, self._writer.report, self._writer.report_persistent, seconds
         )
 
     def open(self) -> None:
