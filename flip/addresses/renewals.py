@@ -52,6 +52,8 @@ class RenewalScheduler:
         self._timers = Timers(clock)
         # By exclusive system, the times by which its addresses had to expire at the last renewal.
         self._previous_ends: defaultdict[str, set[float]] = defaultdict(set)
+        # The exclusive systems whose addresses may expire before the next periodic renewal.
+        self._expiring: set[str] = set()
         self._started = False
         self.switch(systems)
 
@@ -70,6 +72,7 @@ class RenewalScheduler:
             self._loops[name] = existing or repeating(self._clock, renew, title)
         for loop in loops.values():  # those that no system has kept
             loop.stop()
+        self._expiring = set(filter(self._lifetimes.exclusive, self._expiring))
         if self._started:
             self.start()
 
@@ -90,7 +93,10 @@ class RenewalScheduler:
         self._timers.clear()
 
     def extend(self, points: Collection[Point]) -> None:
-        """Restore the missing addresses of data points whose grants were extended."""
+        """Restore missing addresses, and renew expiring ones, after their grants were extended."""
+        for system in sorted(self._expiring):
+            if self._lifetimes.ends(system) != self._previous_ends[system]:
+                self._timers.ensure(0, self._renew, system, MIN_GAIN)
         if self._managed.incomplete:
             self._maintainer.renew([point for point in points if point in self._managed.incomplete])
 
@@ -113,6 +119,16 @@ class RenewalScheduler:
             self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
             self._schedule_exact(system, now)
+            self._note_expiry(system, now)
+
+    def _note_expiry(self, system: str, now: float) -> None:
+        """Record whether new grants must reach the kernel before the next periodic renewal."""
+        # A lifetime is rounded down, and is not sent at all unless it gains `MIN_GAIN`.
+        lifetimes = (math.floor(end - now) - MIN_GAIN for end in self._lifetimes.ends(system))
+        if min(lifetimes, default=math.inf) <= self._lifetimes.interval(system) + EARLY:
+            self._expiring.add(system)
+        else:
+            self._expiring.discard(system)
 
     def _gather(self, system: str, now: float) -> None:
         """Group as many of a system's data points as possible for joint renewal.
