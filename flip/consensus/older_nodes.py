@@ -22,7 +22,13 @@ from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
 from flip.log import few
 from flip.membership.roster import Roster
-from flip.wire.messages import EXCLUSIVE_HOLD, ROLE_ANSWERS, SERVICES, ConsensusResponse, RestartState
+from flip.wire.messages import (
+    EXCLUSIVE_HOLD,
+    ROLE_ANSWERS,
+    SERVICES,
+    ConsensusResponse,
+    RestartState,
+)
 
 Answers = Mapping[str, ConsensusResponse]
 NO_ANSWERS: Answers = MappingProxyType({})

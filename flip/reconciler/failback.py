@@ -477,17 +477,31 @@ class Failback:
         usable = cluster.fit(name) | stand_ins
         fit = (id for id in usable if cluster.penalty(id, name) <= state.penalty)
         waiting = state.stage is FailbackStage.WAITING
+        serving = frozenset[str]()
+        # A wait can last for months, and does not need this scan of all claims.
+        if not waiting and not self._has_kept_all_leases(name):
+            serving = cluster.may_serve(name) | stand_ins
         return Peers(
             now=self._eligibility.clock.seconds(),
             failback=self._systems[name].failback,
             view=view,
             able=eligibility < EligibilityState.FAILING,
             fit=frozenset(fit),
-            # A wait can last for months, and does not need this scan of all claims.
-            serving=frozenset() if waiting else cluster.may_serve(name) | stand_ins,
+            serving=serving,
             senior=frozenset(self._senior),
             equals=returned if returned and self._stands_in(name, waiting) else frozenset(),
         )
+
+    def _has_kept_all_leases(self, name: str) -> bool:
+        """Return whether this node holds all of an exclusive system that it keeps when isolated.
+
+        A peer that claims a data point is then only waiting for its lease, and serves nothing.
+        """
+        system = self._systems[name]
+        if not system.exclusive or system.on_isolation != "hold":
+            return False
+        claims = self._claims(name)
+        return all(claims.get(datum) is Phase.HELD for datum in system.data)
 
     def _stands_in(self, name: str, waiting: bool) -> bool:
         """Return whether this node serves a data point that no present peer claims."""

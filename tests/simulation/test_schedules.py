@@ -135,6 +135,8 @@ class RandomTests(SynchronousTestCase):
         systems = [schedule.config["cluster"]["system"]["s"] for schedule in schedules]
         exclusive = sum("exclusive" in system for system in systems)
         assert_that(exclusive, equal_to(150))
+        isolation = {system.get("on_isolation") for system in systems if "exclusive" in system}
+        assert_that(isolation, equal_to({None, "hold"}))
         assert_that(kinds, has_items("link", "unplug", "vanish", "overrun", "conflict", "drain"))
         assert_that(kinds, has_items("fail-check", "hang-check", "flap-check", "no-witness"))
         for setting, least in (("provider", 60), ("check", 25), ("failback", 25)):

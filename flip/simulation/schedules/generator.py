@@ -58,6 +58,7 @@ CLAIM_RACES = 0.15  # share of non-exclusive schedules: a claim race
 SLOW_GUARDS = 0.3  # share of schedules with guards: some guards are starved of CPU
 CROWDS = 0.05  # share of address schedules: hundreds of addresses
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
+HOLDS = 0.3  # share of exclusive schedules: `on_isolation` is "hold"
 DEMOTIONS = 0.5  # share of schedules with penalties: one node stays demoted after the other faults
 DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
 
@@ -86,14 +87,24 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     :param servers: the cluster size; by default, two to five at random.
     """
     if seed >= OUTDATED:
-        return with_outdated_nodes(seed, servers)
+        return _with_hold(with_outdated_nodes(seed, servers))
     if seed >= HUNG_DISKS:
         return _with_hung_disks(seed, servers)
     if seed >= SILENCE:
-        return _with_silence(seed, servers)
+        return _with_hold(_with_silence(seed, servers))
     if seed >= SERVICES:
-        return _with_service(seed, servers)
-    return _extended_basic_schedule(seed, servers)
+        return _with_hold(_with_service(seed, servers))
+    return _with_hold(_extended_basic_schedule(seed, servers))
+
+
+def _with_hold(schedule: Schedule) -> Schedule:
+    """Sometimes make the exclusive systems of all files hold on isolation, in place."""
+    if random.Random(f"{schedule.seed} hold").random() < HOLDS:
+        for file in (schedule.config, *schedule.files.values()):
+            for system in file["cluster"]["system"].values():
+                if system.get("exclusive"):
+                    system.setdefault("on_isolation", "hold")
+    return schedule
 
 
 def _extended_basic_schedule(seed: int, servers: int | None) -> Schedule:
