@@ -58,6 +58,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.summary_exchange import SummaryFetcher, SummarySender
+from flip.reconciler.voter_watch import VoterWatch
 from flip.units.findings import CrashSourceFactory
 from flip.wire.seal import Cipher, Ciphers, Seal
 
@@ -215,6 +216,16 @@ class Node(OrderedService):
             self._crash_source,
         )
         parts.units = units
+        voter_watch = VoterWatch(
+            config,
+            self.reactor,
+            membership,
+            reconciler,
+            parts.lease_client,
+            self._voter_poll,
+            self.journal,
+        )
+        parts.voter_watch = voter_watch
         ticket = self._ticket or RestartTicket(deadline=0.0)  # by default, one that keeps nothing
         # Nothing is adopted in the systems in which the previous run had unsure claims.
         adopted_all = parts.adopted and not ticket.unsure
@@ -271,6 +282,13 @@ class Node(OrderedService):
                 stop=reconciler.stop,
                 switch=self._switch_systems,
                 remembers=reconciler.remembering,
+            ),
+            Component(
+                "voter watch",
+                start=voter_watch.start,
+                stop=voter_watch.stop,
+                switch=lambda: voter_watch.switch(self.config),
+                remembers={"voter watch": voter_watch}.copy,
             ),
             Component("summaries", stop=self._summaries.stop),
             Component("fences", start=follow_fences, stop=self._fences.stop, switch=follow_fences),
@@ -405,7 +423,9 @@ class Node(OrderedService):
         leases = LeaseClient(
             config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
         )
-        self._voter_poll = VoterPoll(reactor, transport, membership.roster, boot)
+        self._voter_poll = VoterPoll(
+            reactor, transport, membership.roster, boot, membership.quorum_tracker.is_cut
+        )
         reconciler = Reconciler(
             config,
             reactor,

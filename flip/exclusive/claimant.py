@@ -355,6 +355,11 @@ class Claimant:
         """Return whether a voter has been unresponsive for more than half of `timeout`."""
         return now - self._unanswered_since.get(voter, now) > self._timeout / 2
 
+    def is_unanswered(self, now: float) -> bool:
+        """Return whether there are claims, and too many voters are unresponsive for a lease."""
+        responsive = sum(not self.is_unresponsive(voter, now) for voter in self.terms.voters)
+        return self.active and responsive < self.terms.quorum
+
     def unreachable(self, now: float) -> dict[str, float]:
         """Return the voters that have not responded for a whole lease, each with the seconds."""
         return {

@@ -159,6 +159,11 @@ class LeaseClient:
             if not self._may_be_held_down(voter, now)
         }
 
+    def is_unanswered(self, system: str) -> bool:
+        """Return `Claimant.is_unanswered`, or False for a system without leases."""
+        permit = self.permits.get(system)
+        return permit is not None and permit.claimant.is_unanswered(self._clock.seconds())
+
     def recent_loss(self, system: str) -> str | None:
         """Return `LeasePermit.recent_loss`, or None for a system without leases."""
         permit = self.permits.get(system)

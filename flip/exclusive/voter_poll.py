@@ -3,12 +3,15 @@
 A renewal needs no disk, but a new grant does (E1). An owner that released while most voters' disks
 hang would thus end a working service. The poll only postpones a release, so safety does not depend
 on it. `flip.exclusive.lease_server` answers it.
+
+A *survey* is the same poll on this node's own behalf (`flip.reconciler.voter_watch`). All systems
+with the same voters share one.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 
@@ -21,7 +24,7 @@ from flip.journal.grant_store import STUCK
 from flip.membership.roster import Roster
 from flip.observers import call_each
 from flip.timers import Timers
-from flip.wire.impairments import withholds_grants
+from flip.wire.impairments import Voters, withholds_grants
 from flip.wire.messages import GRANT_POLLS, CanGrant, GrantPoll
 
 RETRY = 0.2  # seconds after which a silent voter is asked again
@@ -39,6 +42,7 @@ class _Poll:
     :ivar answered: when each voter has answered.
     :ivar wanted: whether `confirm` was called since the last review.
     :ivar overdue: whether it has been open for `PATIENCE` or longer.
+    :ivar systems: those that a survey names in turn, because a voter may not know them all.
     """
 
     nonce: int
@@ -46,12 +50,17 @@ class _Poll:
     answered: dict[str, float] = field(default_factory=dict)
     wanted: bool = True
     overdue: bool = False
+    systems: Sequence[str] = ()
 
     def silent(self, now: float, seconds: float = _ANSWER_LIFETIME) -> list[str]:
         """Return the voters that have not answered in the last `seconds`."""
         return [
             voter for voter in self.voters if now - self.answered.get(voter, -math.inf) >= seconds
         ]
+
+    def has_majority(self, now: float) -> bool:
+        """Return whether a majority has answered recently."""
+        return len(self.voters) - len(self.silent(now)) >= majority(len(self.voters))
 
 
 class VoterPoll:
@@ -63,16 +72,24 @@ class VoterPoll:
     nobody has called `confirm` since the last time.
 
     :param boot: this run's boot ID, which keeps an answer to an earlier run from matching.
+    :param is_cut: returns whether a peer has failed to answer its last probe directly.
     :ivar observers: called with a system's name when a waiting handover must call `confirm` again.
     """
 
     def __init__(
-        self, clock: IReactorTime, transport: LeaseTransport, roster: Roster, boot: int
+        self,
+        clock: IReactorTime,
+        transport: LeaseTransport,
+        roster: Roster,
+        boot: int,
+        is_cut: Callable[[str], bool] = lambda id: False,
     ) -> None:
         self.observers: list[Callable[[str], None]] = []
         self._clock = clock
         self._transport = transport
         self._roster = roster
+        self._is_cut = is_cut
+        self._surveys: dict[Voters, _Poll] = {}
         self._nonces = count(boot // 2)  # halved, so that counting up stays within 64 bits
         self._polls: dict[str, _Poll] = {}  # by system
         self._valid_until: dict[str, float] = {}  # by system: until when `confirm` returns True
@@ -98,6 +115,25 @@ class VoterPoll:
             return []
         return poll.silent(self._clock.seconds())
 
+    def survey(self, voters: Voters, systems: Sequence[str]) -> None:
+        """Ask the voters of these systems until a majority has answered."""
+        if voters not in self._surveys:
+            self._surveys[voters] = _Poll(next(self._nonces), voters)
+            self._timers.start(0, self._repeat_survey, voters)
+        survey = self._surveys[voters]
+        if set(survey.systems) != set(systems):
+            survey.systems = systems
+
+    def unanswered(self, voters: Voters) -> list[str]:
+        """Return the voters for which a survey is waiting; none if it has ended."""
+        survey = self._surveys.get(voters)
+        return [] if survey is None else survey.silent(self._clock.seconds())
+
+    def end_survey(self, voters: Voters) -> None:
+        """End a survey, if it is open."""
+        self._surveys.pop(voters, None)
+        self._timers.cancel(self._repeat_survey, voters)
+
     def stop(self) -> None:
         """Stop asking."""
         self._timers.stop()
@@ -105,31 +141,47 @@ class VoterPoll:
 
     def _ask(self, system: str) -> None:
         self._timers.start(RETRY, self._ask, system)
-        poll = self._polls[system]
+        self._ask_silent(self._polls[system], system)
+
+    def _repeat_survey(self, voters: Voters) -> None:
+        self._timers.start(RETRY, self._repeat_survey, voters)
+        survey = self._surveys[voters]
+        system, *others = survey.systems
+        survey.systems = [*others, system]
+        self._ask_silent(survey, system, self._is_cut)
+
+    def _ask_silent(
+        self, poll: _Poll, system: str, is_cut: Callable[[str], bool] = lambda id: False
+    ) -> None:
         roster = self._roster
         # Ask again well before an answer is too old.
         for voter in poll.silent(self._clock.seconds(), _ANSWER_LIFETIME / 2):
             if voter not in roster:
                 continue
+            record = roster[voter].record
             if voter == roster.me or roster[voter].features & GRANT_POLLS:
                 self._transport.send(voter, GrantPoll(0, 0, poll.nonce, system))
-            elif roster.present(voter) and not withholds_grants(roster[voter].record):
+            elif roster.present(voter) and not (withholds_grants(record) or is_cut(voter)):
                 # An older version cannot be asked. It counts as an answer while it is running, and
-                # does not gossip that it is unable to grant.
+                # does not gossip that it is unable to grant. In a survey, it must answer probes too.
                 self._count(voter, system, poll.nonce)
 
     def _answered(self, sender: str, answer: CanGrant) -> None:
         self._count(sender, answer.system, answer.nonce)
 
     def _count(self, voter: str, system: str, nonce: int) -> None:
-        """Count a voter's answer, and allow the release once a majority has answered recently."""
+        """Count a voter's answer, and close its poll once a majority has answered recently."""
+        now = self._clock.seconds()
+        for survey in list(self._surveys.values()):
+            if survey.nonce == nonce:
+                survey.answered[voter] = now
+                if survey.has_majority(now):
+                    self.end_survey(survey.voters)
         poll = self._polls.get(system)
         if poll is None or poll.nonce != nonce:
             return
-        now = self._clock.seconds()
         poll.answered[voter] = now
-        recent_answers = len(poll.voters) - len(poll.silent(now))
-        if recent_answers >= majority(len(poll.voters)):
+        if poll.has_majority(now):
             self._valid_until[system] = now + VALID
             self._close(system)
             call_each(self.observers, system)

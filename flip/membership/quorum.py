@@ -198,6 +198,12 @@ class QuorumTracker:
         self.replied(member, sent)
         self.mark_reachable(member, sent)
 
+    def is_cut(self, member: str) -> bool:
+        """Return whether the last probe of `member` failed, or was answered only through peers."""
+        direct = self.last_direct_ack.get(member, -math.inf)
+        was_relayed = self.last_any_ack.get(member, -math.inf) > direct
+        return was_relayed or self.reachable.get(member) is False
+
     def mark_reachable(self, member: str, sent: float) -> None:
         """Record a direct or indirect ack from `member` to a ping sent at `sent`."""
         if sent >= self.last_any_ack.get(member, sent):

@@ -6,6 +6,7 @@ Such an *expected* alarm counts for `flip health` like any other, but is logged 
 from __future__ import annotations
 
 from flip.alarms import Alarm, AlarmCode
+from flip.monitoring.lease_status import unreachable_voters
 from flip.monitoring.membership_log import STARTUP
 from flip.monitoring.parts import NodeParts
 from flip.wire.messages import Status
@@ -21,7 +22,7 @@ def is_expected(node: NodeParts, alarm: Alarm) -> bool:
         case AlarmCode.JOIN_INCOMPLETE:
             return _uptime(node) < JOINING
         case AlarmCode.VOTERS_UNREACHABLE if alarm.system is not None:
-            return all(_is_excused(node, id) for id in node.lease_client.unreachable(alarm.system))
+            return all(_is_excused(node, id) for id in unreachable_voters(node, alarm.system))
         case AlarmCode.NO_HEALTHY_NODE if alarm.system is not None:
             return _awaits_primary(node, alarm.system)
     return False

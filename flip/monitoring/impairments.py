@@ -53,6 +53,7 @@ def impairments(node: NodeParts) -> Impairments:
         defects=defects,
         paused=bool(node.reconciler.pauses),
         indirect=indirect,
+        no_voters=node.voter_watch.lacking if node.voter_watch else frozenset(),
     )
 
 
@@ -130,6 +131,8 @@ class ImpairmentReporter:
         """Publish the impairments, and keep them up to date."""
         self._node.membership.roster.subscribe(self._changed)
         self._node.reconciler.pauses.on_change(self.soon)
+        if self._node.voter_watch is not None:
+            self._node.voter_watch.lacking_changed = self._run_if_started
         self.run()
 
     def run(self) -> None:
@@ -151,6 +154,10 @@ class ImpairmentReporter:
         """Bring the next update forward."""
         if self._timers.pending(self.run):  # so it has started, and is not stopped or within `run`
             self._timers.by(self._node.clock.seconds() + RECHECK, self.run)
+
+    def _run_if_started(self) -> None:
+        if self._timers.pending(self.run):
+            self.run()
 
     def _changed(self, change: Change) -> None:
         node = self._node

@@ -97,12 +97,18 @@ def voting(node: NodeParts) -> Voting:
     return {"silent": max(0.0, round(node.hold_down.until - now, 3)), "granted": granted}
 
 
+def unreachable_voters(node: NodeParts, system: str) -> dict[str, float]:
+    """Return the voters that have ignored requests or polls for a lease, each with the seconds."""
+    polled = node.voter_watch.unreachable(system) if node.voter_watch else {}
+    return polled | node.lease_client.unreachable(system)
+
+
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield the alarms about lease voters."""
     if node.hold_down.alarm:
         yield Alarm(AlarmCode.VOTER_HOLD_DOWN, node.hold_down.alarm)
     for name, permit in node.lease_client.permits.items():
-        silent = node.lease_client.unreachable(name)
+        silent = unreachable_voters(node, name)
         terms = permit.claimant.terms
         if silent:
             remaining = len(terms.voters) - len(silent)

@@ -36,6 +36,7 @@ HARMLESS = frozenset(
         ExclusionCause.UNGUARDED,
         ExclusionCause.FLAPPING,
         ExclusionCause.NO_WATCHDOG,
+        ExclusionCause.NO_VOTERS,
     }
 )
 AFTERMATH = 2  # detection times within which a release belongs to a fault or partition that ended

@@ -25,6 +25,7 @@ from flip.programs.queue import ProgramControl
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.shutdown import Shutdown
 from flip.reconciler.state_hooks import StateHooks
+from flip.reconciler.voter_watch import VoterWatch
 
 if TYPE_CHECKING:
     from flip.addresses.hooked import HookedAddresses
@@ -47,6 +48,7 @@ class NodeParts:
     :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
     :ivar units: finds faulty and stray units.
     :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
+    :ivar voter_watch: knows which lease voters this node lacks.
     """
 
     config: Config
@@ -72,6 +74,7 @@ class NodeParts:
     notifiers: list[ProgramControl] = field(default_factory=list)
     hooked_addresses: list[HookedAddresses] = field(default_factory=list)
     units: UnitWatch | None = None
+    voter_watch: VoterWatch | None = None
 
 
 class RunningNode(Protocol):

@@ -20,5 +20,5 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
        succession, summary_exchange
 6. Users of the reconciler: the parts of a node that follow it or direct it.
        fence_supervisor, guard_supervisor, hook_retries, notify_scripts, restart, service_guard,
-       shutdown, state_hooks
+       shutdown, state_hooks, voter_watch
 """

@@ -41,6 +41,7 @@ from flip.wire.eligibility import (
     penalties,
     state_without_setting,
 )
+from flip.wire.impairments import lacked_voters, lacks_voters
 from flip.wire.messages import Record, Status
 
 Obstacle = Callable[[str, str], str | None]
@@ -50,7 +51,7 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 def decision_fields(record: Record | None) -> object:
     """Return a value that differs if a record's change affects decisions on many data points."""
     comparing = None if record is None else (record.features, record.comparisons)
-    return eligibility_fields(record), rank_if_known(record), comparing
+    return eligibility_fields(record), rank_if_known(record), comparing, lacked_voters(record)
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -544,6 +545,9 @@ class ClusterView:
         if phase in (Phase.UNSURE, Phase.RELEASING) and self._config.systems[system].exclusive:
             return False  # it requests no lease until its `down` has succeeded (E5)
         holds = phase is Phase.HELD
+        configured = self._config.systems[system]
+        if configured.exclusive and lacks_voters(record, configured.voters):
+            return holds  # it would get no lease
         if not self.caretaking.peer_may_acquire(record, system, datum):
             return holds
         state = eligibility_state(record, system)

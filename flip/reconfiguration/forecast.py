@@ -285,6 +285,9 @@ class _Exclusions:
             return system.guarded
         if cause is ExclusionCause.RESTARTING:
             return exclusion.system == system.name
+        if cause is ExclusionCause.NO_VOTERS and (watch := self._parts.voter_watch):
+            inherited = exclusion.system in self._origins[system.name]
+            return inherited and watch.outlasts(exclusion.system, system)
         if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
             # A quarantine is inherited, unless the change may have repaired its cause.
             quarantine = self._reconciler.systems[exclusion.system].quarantine

@@ -121,6 +121,7 @@ class ExclusionCause(enum.IntEnum):
     NO_ANSWER = 20, _State.UNKNOWN, "role", "the role check gets no answer"
     # Only advertised, in place of CHECK: the check counts as failed, but no probe shows a failure.
     UNPROVEN = 21, _State.UNFIT, "check", "the health check does not count as passing yet"
+    NO_VOTERS = 22, _State.EXCLUDED, "lapsed", "no answer from a majority of the lease voters"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message`, naming what the system starts (`System.started_parts`)."""
@@ -149,12 +150,12 @@ class ExclusionCause(enum.IntEnum):
         and then by their value, with two exceptions:
 
         - UNDETECTED ranks lowest in its state, so that it does not hide a cause, such as LINK, that
-          keeps VIPs from working.
+          keeps VIPs from working. So does NO_VOTERS, which would hide a fault of the host itself.
         - The `ROLE_CAUSES` rank as DRAINED, so that they do not hide that a standby could not take
           over.
         """
         rank = _State.DRAINED if self in ROLE_CAUSES else self.state
-        is_above_lowest = self is not ExclusionCause.UNDETECTED
+        is_above_lowest = self not in (ExclusionCause.UNDETECTED, ExclusionCause.NO_VOTERS)
         return rank, is_above_lowest, self.value
 
 

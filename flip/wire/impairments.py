@@ -1,12 +1,12 @@
 """What is wrong with a member or its resources, as far as only the member itself can know.
 
 Members gossip these *impairments* in their records, so that every node gives the same health
-verdict. Only `no_grants` affects a decision: it stands in for the answer of a voter that cannot be
-polled.
+verdict. Only `no_grants` and `no_voters` affect decisions, about handovers and eligibility in
+exclusive systems.
 
 The field has a byte of flags, a byte with the number of entries, the entries, and a bitmap of
 `indirect` over the sorted server IDs. An entry is the index of a field of `Defects` in one byte,
-and a hash of the data point in three.
+and a hash of the data point in three; or `_NO_VOTERS`, and a hash of a list of voters.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import NamedTuple
 from flip.wire.messages import Record
 
 Point = tuple[str, str]  # system, datum
+Voters = tuple[str, ...]
 
 NAMED = 4  # data points that a record names per kind of defect, so that it fits into a datagram
 # The bits of the byte of flags.
@@ -25,6 +26,7 @@ _NO_WITNESS = 1
 _NO_GRANTS = 2
 _FAILED_PROGRAM = 4
 _PAUSED = 8
+_NO_VOTERS = 255  # the kind of an entry that is no defect
 _HEADER = 2  # bytes
 _ENTRY = 4  # bytes
 
@@ -68,6 +70,8 @@ class Impairments(NamedTuple):
     :ivar indirect: the peers that it reaches only through other members.
     :ivar failed_program: a hook or notify script has failed, and has not succeeded since.
     :ivar paused: an operator has paused one of its systems.
+    :ivar no_voters: the lists of lease voters of which no majority answers it. `reported` leaves
+        this empty; see `lacks_voters`.
     """
 
     no_witness: bool = False
@@ -76,6 +80,7 @@ class Impairments(NamedTuple):
     failed_program: bool = False
     defects: Defects = Defects()
     paused: bool = False
+    no_voters: frozenset[Voters] = frozenset()
 
     def encode(self, servers: Iterable[str]) -> bytes:
         """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
@@ -93,6 +98,7 @@ class Impairments(NamedTuple):
             for kind, points in enumerate(self.defects)
             for point in sorted(points)[:NAMED]
         ]
+        entries += map(_voters_entry, sorted(self.no_voters)[:NAMED])
         bits = sum(1 << place for place, id in enumerate(sorted(servers)) if id in self.indirect)
         indirect = bits.to_bytes((bits.bit_length() + 7) // 8, "little")
         return b"".join((bytes([flags, len(entries)]), *entries, indirect))
@@ -110,8 +116,7 @@ def reported(
         return Impairments()
     flags, entry_count = record.impairments[:_HEADER]
     rest = record.impairments[_HEADER:]
-    entries = {rest[start : start + _ENTRY] for start in range(0, entry_count * _ENTRY, _ENTRY)}
-    defects = _defects(entries, points)
+    defects = _defects(_entries(record.impairments), points)
     bits = int.from_bytes(rest[entry_count * _ENTRY :], "little")
     return Impairments(
         no_witness=bool(flags & _NO_WITNESS),
@@ -121,6 +126,12 @@ def reported(
         defects=defects,
         paused=bool(flags & _PAUSED),
     )
+
+
+def _entries(field: bytes) -> set[bytes]:
+    count = field[1] if len(field) >= _HEADER else 0
+    starts = range(_HEADER, _HEADER + count * _ENTRY, _ENTRY)
+    return {field[start : start + _ENTRY] for start in starts}
 
 
 def _defects(entries: set[bytes], points: Iterable[Point]) -> Defects:
@@ -136,9 +147,26 @@ def _defects(entries: set[bytes], points: Iterable[Point]) -> Defects:
     return Defects(*by_kind)
 
 
-def _tag(point: Point) -> bytes:
-    """Return a short name of a data point that does not depend on the configuration."""
-    return zlib.crc32("\0".join(point).encode()).to_bytes(4, "little")[: _ENTRY - 1]
+def _tag(names: Iterable[str]) -> bytes:
+    """Return a short name of a data point or of voters, independent of the configuration."""
+    return zlib.crc32("\0".join(names).encode()).to_bytes(4, "little")[: _ENTRY - 1]
+
+
+def _voters_entry(voters: Voters) -> bytes:
+    return bytes([_NO_VOTERS]) + _tag(sorted(voters))
+
+
+def lacked_voters(record: Record | None) -> set[bytes]:
+    """Return the encoded entries of `Impairments.no_voters`."""
+    if record is None or not record.impairments:
+        return set()
+    return {entry for entry in _entries(record.impairments) if entry[:1] == bytes([_NO_VOTERS])}
+
+
+def lacks_voters(record: Record | None, voters: Voters) -> bool:
+    """Return whether a member reports that no majority of these lease voters answers it."""
+    lacked = lacked_voters(record)
+    return bool(lacked) and _voters_entry(voters) in lacked
 
 
 def withholds_grants(record: Record | None) -> bool:

@@ -57,6 +57,7 @@ EXPECTED = {
     "UNITS": (19, "EXCLUDED", "unfit", "a unit is missing or not permitted"),
     "NO_ANSWER": (20, "UNKNOWN", "role", "the role check gets no answer"),
     "UNPROVEN": (21, "UNFIT", "check", "the health check does not count as passing yet"),
+    "NO_VOTERS": (22, "EXCLUDED", "lapsed", "no answer from a majority of the lease voters"),
 }
 
 
