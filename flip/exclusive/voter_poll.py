@@ -163,7 +163,7 @@ class VoterPoll:
                 self._transport.send(voter, GrantPoll(0, 0, poll.nonce, system))
             elif roster.present(voter) and not (withholds_grants(record) or is_cut(voter)):
                 # An older version cannot be asked. It counts as an answer while it is running, and
-                # does not gossip that it is unable to grant. In a survey, it must answer probes too.
+                # does not gossip that it is unable to grant. A survey also requires a direct link.
                 self._count(voter, system, poll.nonce)
 
     def _answered(self, sender: str, answer: CanGrant) -> None:

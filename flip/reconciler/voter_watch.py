@@ -177,8 +177,10 @@ class VoterWatch:
                     self._consider_giving_way(system)
                 else:
                     self._readmit(system.name)
-            self._update_survey(voters, systems)
+        # First, so that a new survey does not continue the lack of one that was answered.
         self._publish(frozenset(filter(self._lacks, self._by_voters)))
+        for voters, systems in self._by_voters.items():
+            self._update_survey(voters, systems)
 
     def _update_survey(self, voters: Voters, systems: Sequence[System]) -> None:
         if self._has_given_way(systems):
@@ -193,7 +195,7 @@ class VoterWatch:
         if not self._poll.unanswered(voters):
             return False
         waited = self._clock.seconds() - self._surveyed_at[voters]
-        return waited > self._timeout / 2 or (waited > 0 and voters in self.lacking)
+        return waited > self._timeout / 2 or voters in self.lacking
 
     def _publish(self, lacking: frozenset[Voters]) -> None:
         if lacking != self.lacking:

@@ -2,6 +2,7 @@
 
 from hamcrest import (
     assert_that,
+    calling,
     contains_exactly,
     contains_string,
     empty,
@@ -11,13 +12,18 @@ from hamcrest import (
     has_item,
     has_properties,
     less_than,
+    not_,
+    raises,
 )
 
 from flip.exclusive.transport import LeaseTransport
 from flip.membership import service
+from flip.reconciler.voter_watch import VoterWatch
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.world import Violation
 from flip.wire.messages import GrantPoll
 from tests.cluster.case import CHECK, ClusterTestCase, larger
+from tests.cluster.role_case import ROLE
 from tests.cluster.verdict_case import troubles
 from tests.reconfiguration.case import Operator, renamed, with_system
 
@@ -66,6 +72,12 @@ class LostVotersCase(Operator, ClusterTestCase):
         self.world.run(seconds)
         assert_that([run for run in self.world[id].runs if run[0] > since], empty())
 
+    def expect_no_release(self, id):
+        began = self.world.now
+        self.world.run(3 * LEASE)
+        events = [event for at, event, _ in self.world[id].runs if at > began]
+        assert_that(events, not_(has_item("down")))
+
     def ineligible(self, id):
         return self.node(id).parts.reconciler.eligibility.ineligible
 
@@ -89,6 +101,32 @@ class GivingWayTests(LostVotersCase):
         self.expect_no_hooks("n1", began)
         assert_that(self.events("n0", "unfit"), empty())
 
+    def test_invariant_finds_an_owner_that_stays(self):
+        self.patch(VoterWatch, "_consider_giving_way", lambda watch, system: None)
+        self.start()
+        self.world.cut(["n0"], FAR)
+        assert_that(calling(self.world.run).with_args(60), raises(Violation, "n0 has blocked ip"))
+
+    def test_fenced_owner_gives_way_without_a_reset(self):
+        self.start(fence="watchdog")
+        self.await_owner("n0")
+        before = self.node()
+        self.world.cut(["n0"], FAR)
+        self.await_owner("n1", 20)
+        assert_that(self.node(), equal_to(before))
+
+    def test_owner_that_holds_on_isolation(self):
+        self.give_way(on_isolation="hold")
+
+    def test_primary_gives_way_only_when_it_is_demoted(self):
+        self.start(check=[ROLE])
+        self.world.cut(["n0"], FAR)
+        self.world.run(2 * LEASE)
+        assert_that(self.ineligible("n0"), empty())
+        self.inject("demote n0", 0)
+        self.inject("promote n1", 0)
+        self.await_owner("n1")
+
     def test_one_way_cuts(self):
         for ends in (["n0"], FAR), (FAR, ["n0"]):
             self.start()
@@ -110,7 +148,7 @@ class GivingWayTests(LostVotersCase):
 
     def test_unhealthy_peer_is_better_than_no_lease(self):
         self.start(check=CHECK, all_unfit="divide")
-        self.inject("unfit n1", 3)
+        self.inject("fail-check n1", 3)
         self.world.cut(["n0"], FAR)
         self.await_owner("n1")
 
@@ -168,23 +206,22 @@ class GivingWayTests(LostVotersCase):
 class NoFailbackTests(LostVotersCase):
     def test_default_owner_that_starts_without_voters_gets_nothing(self):
         self.give_way()
-        began = self.world.now
         self.world["n0"].reboot()
         self.world.run(6)
         self.world["n0"].start()
-        self.expect_no_hooks("n1", began, 20)
+        self.expect_no_release("n1")
 
     def test_default_owner_whose_isolation_ends_in_part_gets_nothing(self):
         self.start()
         self.world.cut(["n0"], self.world.others("n0"))
         self.await_owner("n1")
         self.world.heal(["n0"], ["n1", "n2"])
-        self.expect_no_hooks("n1", self.world.now, 20)
+        self.expect_no_release("n1")
 
     def test_graceful_restart_keeps_the_exclusion(self):
         self.give_way()
         before = self.node()
-        self.inject("restart n0", 0)
+        self.inject("upgrade n0", 0)
         self.world.run_until(lambda: self.world["n0"].node not in (None, before), 30)
         assert_that(self.ineligible("n0"), equal_to(("ip",)))
         self.world.heal()
@@ -246,6 +283,17 @@ class CommonLossTests(LostVotersCase):
         self.give_way(failback="manual")
         self.lose_and_regain("n0")
         self.lose_and_regain("n0")
+
+    def test_node_that_has_given_way_waits_for_an_owner_without_quorum(self):
+        self.give_way(described(failback="manual"))
+        self.world.cut_all()
+        self.world.run(8)
+        self.world.heal(["n0", "n2", *FAR], ["n0", "n2", *FAR])
+        self.world.heal(["n1"], ["n2"])
+        self.world.run(3)
+        began = self.world.now - 3
+        self.world.heal()
+        self.expect_no_hooks("n0", began)
 
     def test_voters_that_return_without_their_state(self):
         self.start(failback="manual")

@@ -203,6 +203,9 @@ class SeverityTests(OutageCase):
     def test_outage_names_the_voters_that_the_owner_cannot_reach_directly(self):
         description = larger(4, 1)
         description["cluster"]["system"]["ip"] |= {"type": "failover", "exclusive": True}
+        description["cluster"]["system"]["ip"]["voters"] = [*description["servers"]]
+        for id in "n1", "n2", "n3":
+            description["servers"][id]["systems"] = []  # so that no peer takes over
         self.start(description)
         self.play("cut n0/n2,n3", seconds=30)
         outage = has_entries(code="unserved", text=contains_string("n0 cannot reach n2"))

@@ -32,6 +32,7 @@ from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.fencing import Fenced
 from flip.simulation.invariants.holdings import LegalHoldings
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
+from flip.simulation.invariants.lost_voters import GivesWay
 from flip.simulation.invariants.outdated import OnlyUnchanged
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
 from flip.simulation.invariants.reports import OutagesReported
@@ -83,6 +84,7 @@ class Invariants:
             LiveNextOwner(world, truth),
             LeaseStability(world, truth),
             Served(world, truth),
+            GivesWay(world, truth),
             LeaseExpiry(world, truth),
             WaitForLease(world, truth),
             AddressRestored(world, truth),
