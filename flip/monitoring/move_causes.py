@@ -28,6 +28,7 @@ from flip.wire.eligibility import (
     penalty_changes,
     state_without_setting,
 )
+from flip.wire.impairments import lacks_voters
 from flip.wire.messages import Record, Status
 
 RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
@@ -117,6 +118,7 @@ class MoveCauses:
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :param waits: tells `flip undrain` from other ends of a wait for failback.
     :param lease_loss: returns why this node has just lost a lease of a system, or None.
+    :param config: gives the lease voters of each system.
     """
 
     def __init__(
@@ -126,12 +128,14 @@ class MoveCauses:
         own: Callable[[str], str | None],
         waits: FailbackWaits | None = None,
         lease_loss: Callable[[str], str | None] = lambda system: None,
+        config: ConfigSource | None = None,
     ) -> None:
         self._me = me
         self._seconds = seconds
         self._own = own
         self._waits = waits
         self._lease_loss = lease_loss
+        self._config = config
         # The latest cause and its time, by system or `_ALL_SYSTEMS`.
         self._latest: dict[str, tuple[float, Cause]] = {}
         # By member and system: the time and cause of a rise in its penalty, until that falls.
@@ -211,6 +215,13 @@ class MoveCauses:
         state = state_without_setting(after, system)
         if state in STATE_CAUSES:
             return self._ineligibility(after, system, state)
+        configured = self._config.current.systems.get(system) if self._config else None
+        if (
+            configured is not None
+            and configured.exclusive
+            and lacks_voters(after, configured.voters)
+        ):
+            return Cause(LAPSED, f"{member}: {ExclusionCause.NO_VOTERS.message}")
         latest = self.of_placement(system)
         if is_excluded_by_setting(after, system):
             # A host setting that the member had before counts only if nothing else has changed.
@@ -263,6 +274,8 @@ class MoveCauses:
         :param before: the cause so far.
         """
         failure = self.of_loss(change, system)
+        if failure == before and failure.reason == LAPSED:
+            return before  # the former owner has stopped asking for a new lease
         text = f"{before.text}; then {failure.text}"
         if displayed_state(change.record, system) in STATE_CAUSES:
             return failure._replace(text=text)

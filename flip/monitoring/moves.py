@@ -138,7 +138,7 @@ class MoveTracker:
         self._holders = holders
         self._yielded = yielded
         waits = FailbackWaits(membership.roster, self._config)
-        self._causes = MoveCauses(config.id, clock.seconds, own, waits, lease_loss)
+        self._causes = MoveCauses(config.id, clock.seconds, own, waits, lease_loss, self._config)
         self.last_claims: dict[str, Claims] = {}
         self._starts = OutageStarts(self._config, clock.seconds, membership, last_passes)
         self._service = service

@@ -80,6 +80,7 @@ class VoterWatch:
         self._excluded: set[str] = set()
         self._surveyed_at: dict[Voters, float] = {}  # the start of the latest survey
         self._worse_since: dict[str, float] = {}  # by system: since when a peer could do better
+        self._ready_at = -math.inf  # when this node last became ready
         self._configure(config)
 
     def _configure(self, config: Config) -> None:
@@ -160,6 +161,7 @@ class VoterWatch:
         self._worse_since.clear()
         if self._timers.stopped or not self._membership.ready:
             return
+        self._ready_at = self._clock.seconds()
         for voters in self._by_voters:
             if _most(voters, self._can_grant) and not _most(voters, self._has_direct_link):
                 self._survey(voters)
@@ -176,7 +178,8 @@ class VoterWatch:
                 if is_open:
                     self._consider_giving_way(system)
                 else:
-                    self._readmit(system.name)
+                    self._worse_since.pop(system.name, None)
+                    self._consider_returning(system)
         # First, so that a new survey does not continue the lack of one that was answered.
         self._publish(frozenset(filter(self._lacks, self._by_voters)))
         for voters, systems in self._by_voters.items():
@@ -261,14 +264,28 @@ class VoterWatch:
         _log.warn("{text}", text=text)
         self._journal.note_event("unfit", text, EventDetails(name))
 
-    def _readmit(self, name: str) -> None:
-        self._worse_since.pop(name, None)
-        if name in self._excluded:
-            self._excluded.remove(name)
-            self._eligibility.remove(CAUSE, name)
-            text = f"{name}: a majority of the lease voters answers this node again"
-            _log.info("{text}", text=text)
-            self._journal.note_event("fit", text, EventDetails(name))
+    def _consider_returning(self, system: System) -> None:
+        name = system.name
+        if name not in self._excluded or self._awaits_owner(system):
+            return
+        self._excluded.remove(name)
+        self._eligibility.remove(CAUSE, name)
+        text = f"{name}: a majority of the lease voters answers this node again"
+        _log.info("{text}", text=text)
+        self._journal.note_event("fit", text, EventDetails(name))
+
+    def _awaits_owner(self, system: System) -> bool:
+        """Return whether the owner may be about to regain a quorum that both nodes had lost.
+
+        It has no claim until then, so `failback` would find no peer to defer to.
+        """
+        if not system.failback:
+            return False
+        if not self._membership.ready:
+            return True
+        is_recent = self._clock.seconds() < self._ready_at + system.lease
+        is_vacant = not self._view.serving(system.name)
+        return is_recent and is_vacant and bool(self._view.fit(system.name))
 
 
 def _most(voters: Voters, condition: Callable[[str], bool]) -> bool:

@@ -179,6 +179,7 @@ class GivingWayTests(LostVotersCase):
             assert_that(self.events(id, "taken")[-1].about.reason, equal_to("lapsed"))
             problem = has_entries(text=contains_string(CAUSE))
             assert_that(troubles(self.world, id), has_item(problem))
+        assert_that(self.events("n1", "taken")[-1].text, not_(contains_string("; then")))
         alarm = has_entries(code="voters-unreachable", text=contains_string("n3"))
         assert_that(troubles(self.world, "n0"), has_item(alarm))
 
@@ -242,7 +243,8 @@ class NoFailbackTests(LostVotersCase):
 
     def test_exclusion_follows_a_rename(self):
         self.give_way()
-        self.apply(renamed(self.file), "n1")
+        moves = self.apply(renamed(self.file), "n1")["moves"]
+        assert_that(moves, has_item(has_entries(system="web", target="n1")))
         self.world.run_until(lambda: self.world["n1"].held("web"), 15)
         assert_that(self.ineligible("n0"), equal_to(("web",)))
         assert_that(len(self.events("n0", "unfit")), equal_to(1))
@@ -252,7 +254,8 @@ class NoFailbackTests(LostVotersCase):
         began = self.world.now
         self.apply(described(voters=["n1", "n2", *FAR]), "n1")
         self.expect_no_hooks("n1", began)
-        self.apply(described(voters=["n0", "n1", "n2", *FAR]), "n1")
+        moves = self.apply(described(voters=["n0", "n1", "n2", *FAR]), "n1")["moves"]
+        assert_that(moves, has_item(has_entries(target="n0")))
         self.await_owner("n0")
 
 
