@@ -117,6 +117,9 @@ class LeaseServer:
         """
         if poll.system not in self.voter.systems or self.voter.abstains(self._clock.seconds()):
             return
+        if poll.skip_sync:
+            self._transport.send(sender, CanGrant(0, 0, poll.nonce, poll.system))
+            return
         is_syncing = bool(self._polls)
         self._polls[sender, poll.system] = poll.nonce
         if not is_syncing:

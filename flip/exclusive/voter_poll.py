@@ -5,7 +5,7 @@ hang would thus end a working service. The poll only postpones a release, so saf
 on it. `flip.exclusive.lease_server` answers it.
 
 A *survey* is the same poll on this node's own behalf (`flip.reconciler.voter_watch`). All systems
-with the same voters share one.
+with the same voters share one. It tests no disk, because that would delay the grants of a slow one.
 """
 
 from __future__ import annotations
@@ -148,20 +148,21 @@ class VoterPoll:
         survey = self._surveys[voters]
         system, *others = survey.systems
         survey.systems = [*others, system]
-        self._ask_silent(survey, system, self._is_cut)
+        self._ask_silent(survey, system, is_survey=True)
 
-    def _ask_silent(
-        self, poll: _Poll, system: str, is_cut: Callable[[str], bool] = lambda id: False
-    ) -> None:
+    def _ask_silent(self, poll: _Poll, system: str, *, is_survey: bool = False) -> None:
         roster = self._roster
         # Ask again well before an answer is too old.
         for voter in poll.silent(self._clock.seconds(), _ANSWER_LIFETIME / 2):
             if voter not in roster:
                 continue
             record = roster[voter].record
+            is_cut = is_survey and self._is_cut(voter)
             if voter == roster.me or roster[voter].features & GRANT_POLLS:
-                self._transport.send(voter, GrantPoll(0, 0, poll.nonce, system))
-            elif roster.present(voter) and not (withholds_grants(record) or is_cut(voter)):
+                self._transport.send(
+                    voter, GrantPoll(0, 0, poll.nonce, system, skip_sync=is_survey)
+                )
+            elif roster.present(voter) and not (withholds_grants(record) or is_cut):
                 # An older version cannot be asked. It counts as an answer while it is running, and
                 # does not gossip that it is unable to grant. A survey also requires a direct link.
                 self._count(voter, system, poll.nonce)

@@ -36,7 +36,7 @@ from flip.wire.impairments import Voters, lacks_voters, withholds_grants
 from flip.wire.messages import Record, Status
 
 PERIOD = 0.5  # seconds between reviews
-REST = 1.0  # the fewest seconds between the starts of two surveys, for which voters sync their disk
+REST = 1.0  # the fewest seconds between the starts of two surveys
 PEER_REPORTS = 3.0  # seconds, beyond `ping_timeout`, for peers to report that they lack voters too
 CAUSE = ExclusionCause.NO_VOTERS
 
@@ -253,7 +253,7 @@ class VoterWatch:
             return
         permit = self._leases.permits.get(name)
         if permit is not None and permit.ends() is not None:
-            return  # it still has a lease: a longer one, or one renewed by voters whose disks hang
+            return  # it still has a lease, as after `lease` was lowered
         self._excluded.add(name)
         self._eligibility.add(CAUSE, (name,))
         silent = few(self._poll.unanswered(system.voters))

@@ -339,17 +339,21 @@ class GrantQuery(msgspec.Struct, array_like=True, tag=11, gc=False):
 
 
 class GrantPoll(msgspec.Struct, array_like=True, tag=19, gc=False):
-    """An owner's question whether a voter could grant a new lease. Only a yes is answered."""
+    """An owner's question whether a voter could grant a new lease. Only a yes is answered.
+
+    :ivar skip_sync: whether the voter need not test its disk. An older one does nevertheless.
+    """
 
     incarnation: Incarnation
     digest: int
     nonce: int
     system: Name
     updates: tuple[Update, ...] = ()
+    skip_sync: bool = False
 
 
 class CanGrant(msgspec.Struct, array_like=True, tag=20, gc=False):
-    """A voter's response to the `GrantPoll` with this `nonce`: it has just synced its grants."""
+    """A voter's response to the `GrantPoll` with this `nonce`, after the sync that it asks for."""
 
     incarnation: Incarnation
     digest: int

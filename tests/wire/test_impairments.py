@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.wire.impairments import NAMED, Defects, Impairments, reported
+from flip.wire.impairments import NAMED, Defects, Impairments, lacks_voters, reported
 from flip.wire.messages import Record, Status
 
 KINDS = len(Defects._fields)
@@ -28,6 +28,7 @@ class ImpairmentTests(SynchronousTestCase):
             st.frozensets(st.sampled_from(SERVERS)),
             st.booleans(),
             st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * KINDS),
+            no_voters=st.just(frozenset()),
         )
     )
     def test_round_trip_is_independent_of_server_and_data_point_order(self, given):
@@ -39,6 +40,13 @@ class ImpairmentTests(SynchronousTestCase):
         given = Impairments(False, True, frozenset("b"), defects=Defects(stray={("ip", "x")}))
         tag = zlib.crc32(b"ip\0x").to_bytes(4, "little")[:3]
         assert_that(given.encode("cba"), equal_to(b"\x02\x01\x03" + tag + b"\x02"))
+
+    def test_lacked_voters_are_an_entry_that_is_no_defect(self):
+        lacking = record(Impairments(no_voters=frozenset({("b", "a")})).encode("ab"))
+        tag = zlib.crc32(b"a\0b").to_bytes(4, "little")[:3]
+        assert_that(lacking.impairments, equal_to(b"\x00\x01\xff" + tag))
+        assert_that(lacks_voters(lacking, ("a", "b")) and not lacks_voters(lacking, ("a", "c")))
+        assert_that(reported(lacking, "ab", POINTS), equal_to(Impairments()))
 
     def test_size_is_bounded(self):
         encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * KINDS)).encode(SERVERS)

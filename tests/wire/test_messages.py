@@ -110,7 +110,7 @@ class CodecTests(SynchronousTestCase):
                 [9, 5, 9, 8, "ip", [["x", [7, 2]]], [["y", [7, 3]]], raw],
             ),
             (GrantRelease(5, 9, "ip", points, (update,)), [10, 5, 9, "ip", [["x", [7, 2]]], raw]),
-            (GrantPoll(5, 9, 8, "ip", (update,)), [19, 5, 9, 8, "ip", raw]),
+            (GrantPoll(5, 9, 8, "ip", (update,)), [19, 5, 9, 8, "ip", raw, False]),
             (CanGrant(5, 9, 8, "ip", (update,)), [20, 5, 9, 8, "ip", raw]),
             (GrantQuery(5, 9, "ip", points, (update,)), [11, 5, 9, "ip", [["x", [7, 2]]], raw]),
             (
