@@ -17,8 +17,6 @@ from ipaddress import ip_address
 from flip.alarms import Alarm, AlarmCode
 from flip.config.values import ConfigSource
 
-POLL = 0.25  # seconds between two looks for an awaited address
-
 
 class OwnAddress:
     """Asks the host for this node's own address each time, so that no answer is stale.

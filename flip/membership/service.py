@@ -32,7 +32,7 @@ from flip.membership.dissemination import Dissemination, GossipBatcher
 from flip.membership.exchange import Exchange
 from flip.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
 from flip.membership.member import OPERATOR, PREVIOUS_RUN, State, voter_names
-from flip.membership.own_address import POLL, OwnAddress
+from flip.membership.own_address import OwnAddress
 from flip.membership.own_record import OwnRecord
 from flip.membership.port import NodeSockets
 from flip.membership.quorum import QuorumTracker
@@ -43,7 +43,6 @@ from flip.membership.triggered_probes import PeerSearch
 from flip.membership.witness import Echo, Witnesses
 from flip.observers import call_each
 from flip.process.memories import Memory, Parts
-from flip.timers import Timers
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
     CONFIG_SUMMARIES,
@@ -179,7 +178,6 @@ class Membership(Service):
         self._quorum_observers: list[Callable[[], None]] = []
         self._duplicate_observers: list[Callable[[bool], None]] = []
         addresses = _addresses(config)
-        self._timers = Timers(reactor)
         self.own_address = OwnAddress(self._active, is_local, lambda: self.refusals.starting)
         barred = self.own_address.is_awaited
         self.health = Health(reactor.seconds)
@@ -414,7 +412,6 @@ class Membership(Service):
 
     async def _stop(self) -> None:
         await maybeDeferred(super().stopService)
-        self._timers.stop()
         self.push.stop()
         self.lag_monitor.stop()
         self.detector.stop()
@@ -465,8 +462,6 @@ class Membership(Service):
 
     def judge(self) -> None:
         """Re-evaluate quorum and readiness, notify observers, and start any exchanges due."""
-        if self.running and self.own_address.is_awaited():
-            self._timers.ensure(POLL, self.judge)  # a single server has no probes that would do it
         had_quorum = self.quorum_tracker.has_quorum
         if self.quorum_tracker.judge():
             if self.quorum_tracker.has_quorum and not had_quorum:

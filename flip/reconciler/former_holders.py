@@ -201,9 +201,18 @@ class FormerHolders:
         freed = self._freed_since(claimed_before)
         if not self._holders:
             self._waits = {}
-        if freed or is_holder:
+        if (freed or is_holder) and not self._is_stored_enough(id, claimed_before.get(id, set())):
             self._store()
         return freed
+
+    def _is_stored_enough(self, id: str, claimed_before: set[ResourceSlot]) -> bool:
+        """Return whether a peer has only made progress with its releases, which `review` stores.
+
+        A write for each release would make the cost grow with the square of their number.
+        """
+        is_releasing = id in self._holders and self._roster.present(id)
+        has_stamp = id in self._journal.unleased_stamps
+        return is_releasing and has_stamp and self._claimed(id) <= claimed_before
 
     def review(self) -> bool:
         """Evaluate the reachable holders again; return whether a data point may now be free.

@@ -1,6 +1,7 @@
 """Moves that must wait for a slow or failing release, mostly after a live change."""
 
 import itertools
+from unittest.mock import patch
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
 
@@ -263,17 +264,26 @@ class NewlyExclusiveTests(VerdictCase):
             world.run_until(lambda world=world: hosts(world) == ["n1"], 20)
 
     def test_stored_wait_is_dropped_although_the_holder_publishes_nothing_more(self):
-        """n2 is stopped while n0 releases and acquires again, so it only sees the new hold."""
+        """n2 misses the records of the release, as if gossip had skipped them."""
         changed = cluster([["x"]], servers=3, exclusive=True)
         world = self.healthy(cluster([["x"]], servers=3), changed=changed)
         world["n0"].hook_time = Uniform(HOOK, HOOK)
         world.change(Method.APPLY, "changed")
         world.run_until(lambda: world["n2"].running_node.journal.unleased, 5)
-        world["n2"].kill()
+        parts = world["n2"].running_node.parts
+        self.patch(parts.reconciler.former_holders, "member_changed", lambda change: [])
         world.run(25)
-        world.start("n2")
-        world.run(12)
-        assert_that(world["n2"].running_node.journal.unleased, empty())
+        assert_that(parts.journal.unleased, empty())
+
+    def test_wait_is_not_stored_again_for_each_release(self):
+        data = [[f"job{number}" for number in range(60)]]
+        changed = cluster(data, servers=3, exclusive=True)
+        world = self.healthy(cluster(data, servers=3), changed=changed)
+        journal = world["n1"].running_node.journal
+        with patch.object(journal, "remember_unleased", wraps=journal.remember_unleased) as store:
+            world.change(Method.APPLY, "changed")
+            world.run(5)
+        assert_that(store.call_count, less_than(10))
 
     def test_voters_deny_a_lease_to_a_node_that_forgot_the_holder(self):
         world = self.releasing()
