@@ -1,6 +1,6 @@
 """A lowered lease takes effect once every longer one has ended, and no sooner."""
 
-from hamcrest import assert_that, contains_string, equal_to, instance_of
+from hamcrest import assert_that, contains_string, equal_to, instance_of, not_
 
 from flip.errors import FlipError
 from flip.exclusive.lease import kept
@@ -50,6 +50,7 @@ class LaterChangeTests(ClusterTestCase):
         refusal = changes.apply(self.world, id, file, **options)
         assert_that(refusal, instance_of(FlipError))
         assert_that(str(refusal), contains_string("longer lease"))
+        assert_that(str(refusal), not_(contains_string("--force")))
         self.world.run(LONG - kept(SHORT))
         self.expect_commit(id, file)
         self.world.run_until(self.world["n1"].held, LONG)

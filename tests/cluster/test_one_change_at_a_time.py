@@ -179,6 +179,14 @@ class UnaffectedTests(StoppingCase):
         self.begin_stop(rename)
         self.commit(lambda file: settings(file).update(hook_timeout=90_000, down="ip_up"))
 
+    def test_longer_timeout_lets_the_stop_under_the_former_name_succeed(self):
+        self.begin_stop(rename, hook_timeout=10_000)
+        self.slow(20)
+        self.world.run(FAILOVER)
+        self.commit(lambda file: settings(file).update(hook_timeout=40_000))
+        self.world.run_until(lambda: not self.revision.fences, STOP)
+        assert_that(self.resets.machines, empty())
+
     def test_key_can_be_revoked(self):
         self.begin_stop(rename, remove(ARBITER))
         self.commit(lambda file: file.update(key="a new key that is long enough"))

@@ -122,3 +122,31 @@ class LostStorageTests(SynchronousTestCase):
         servers = {id: FILE["servers"][id] for id in "abd"}
         revision = self.step(self.acceptors("a", FILE | {"servers": servers}))()
         assert_that([*revision.members], equal_to(["a", "b"]))
+
+
+class StoppingTests(SynchronousTestCase):
+    """A change is stopping a fenced resource, and d asks to join; this is a."""
+
+    def step(self, key=FILE["key"], **settings):
+        def file(datum):
+            system = {"alive": "up", "down": "down", "type": "failover", "data": [datum]}
+            system |= {"exclusive": True, "fence": "watchdog"} | settings
+            servers = {id: server | {"systems": ["db"]} for id, server in FILE["servers"].items()}
+            return FILE | {"servers": servers, "cluster": {"system": {"db": system}}}
+
+        before = first(file("old"), dict.fromkeys("abc", "disk"))
+        revision = with_file(before, encode(before), file("new") | {"key": key})
+        state = AcceptorState("disk", revision.number, encode(revision))
+        store = AcceptorStore(state, lambda content: None, lambda work: succeed(work()), lambda: 0)
+        acceptor_set = AcceptorSet("a", store, Roster("a", "a", 1, {}))
+        acceptor_set.disks["d"] = "disk"
+        return next_step(revision, state.document, acceptor_set)
+
+    def test_server_that_would_become_a_voter_does_not_join_yet(self):
+        assert_that(self.step(), none())
+
+    def test_other_server_joins(self):
+        assert_that([*self.step(voters=[*"abc"])().members], equal_to([*"abcd"]))
+
+    def test_waiting_server_does_not_delay_a_new_key(self):
+        assert_that(self.step(key="a different key")().keys[0], equal_to("a different key"))

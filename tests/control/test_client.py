@@ -56,6 +56,18 @@ class RequestTests(SynchronousTestCase):
         with self.server(b'{"ok": true, ', b'"result": [1]}\n'):
             assert_that(request(self.path, "status"), equal_to([1]))
 
+    def test_reports_of_progress_precede_the_result(self) -> None:
+        reports = []
+        chunks = b'{"progress": "one"}\n{"progr', b'ess": "two"}\n', b'{"ok": true, "result": 3}\n'
+        with self.server(*chunks):
+            result = request(self.path, "apply", on_progress=reports.append)
+        assert_that((reports, result), equal_to((["one", "two"], 3)))
+
+    def test_node_that_exits_after_a_report_is_unavailable(self) -> None:
+        with self.server(b'{"progress": "one"}\n'):
+            call = calling(request).with_args(self.path, "apply", on_progress=lambda text: None)
+            assert_that(call, raises(ControlUnavailable, "exited"))
+
     def test_refusal_carries_the_message_of_the_node(self) -> None:
         with self.server(b'{"ok": false, "error": "Not today."}\n'):
             call = calling(request).with_args(self.path, "status")

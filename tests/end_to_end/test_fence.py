@@ -52,6 +52,19 @@ class FenceTests(SynchronousTestCase):
         acquired = partial(self.cluster.records_since, since, id, "alive", "end")
         self.cluster.wait(acquired, 30, f"{id} acquires")
 
+    def test_second_change_waits_for_the_stop_and_then_proceeds(self) -> None:
+        cluster = self.cluster
+        options = "--yes", "-c", str(cluster.root / "flip.json"), "--id", HEIR
+        cluster.delay("down", OWNER, 8)
+        cluster.flip("data", "add", "ip", DATA[1], *options).check_returncode()
+        at = now()
+        cluster.flip("data", "remove", "ip", DATUM, *options).check_returncode()
+        second = cluster.flip("data", "add", "ip", DATUM, *options)
+        second.check_returncode()
+        stopped = [run.datum for run in cluster.records_since(at, OWNER, "down", "end")]
+        assert_that(stopped, has_item(DATUM))
+        assert_that(self.reset_at, empty())
+
     def test_only_the_failure_of_both_daemon_and_guard_resets_the_host(self) -> None:
         cluster, devices = self.cluster, self.devices
         assert_that((devices[OWNER].armed, devices[OWNER].timeout), equal_to((True, 3)))
