@@ -9,8 +9,7 @@ then `switch`. An *outgoing* system is one that the change removes from this nod
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -30,7 +29,6 @@ from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
 from flip.reconciler import slow_releases
-from flip.reconciler.acquisitions import is_recreated
 from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
@@ -52,6 +50,7 @@ from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.mismatch import MismatchWatch
 from flip.reconciler.mismatch_states import MismatchEvent
 from flip.reconciler.orphaned import OrphanedResources
+from flip.reconciler.outgoing_systems import interim, outlives
 from flip.reconciler.overlap import Overlap
 from flip.reconciler.pauses import Pauses
 from flip.reconciler.placement import SystemPlacement
@@ -620,42 +619,6 @@ def _affects_all_decisions(change: Change) -> bool:
         or change.state is not change.state_before
         or (change.claims is None) != (change.claims_before is None)
     )
-
-
-def outlives(reconciler: SystemReconciler, config: Config) -> bool:
-    """Return whether a system's reconciler can continue under a new configuration."""
-    before = reconciler.system
-    name = reconciler.system.name
-    return name in config.me.systems and not is_recreated(before, config.systems[name])
-
-
-def interim(config: Config, hooks: Hooks, left: Sequence[SystemReconciler]) -> tuple[Config, Hooks]:
-    """Return the new configuration and hooks, plus the outgoing systems without data points.
-
-    Most changes affect individual data points and are handled by `ResourceTable.switch`. A system
-    that is removed from this node, or whose exclusivity or guarded provider changes, continues
-    without data points until all its resources are released. Only then is it removed or recreated.
-
-    :param left: the reconcilers of the systems that must be emptied.
-    """
-    if not left:
-        return config, hooks
-    emptied = {
-        reconciler.system.name: replace(reconciler.system, data=(), special={})
-        for reconciler in left
-    }
-    # With a watchdog device, a release needs renewals until it ends, from the new voters (E13).
-    for name, system in emptied.items():
-        if system.fence is not None and name in config.systems and config.systems[name].voters:
-            emptied[name] = replace(system, voters=config.systems[name].voters)
-    me = replace(config.me, systems=tuple(sorted({*config.me.systems, *emptied})))
-    interim_config = replace(
-        config,
-        servers={**config.servers, me.id: me},
-        systems=dict(sorted({**config.systems, **emptied}.items())),
-    )
-    outgoing_hooks = {reconciler.system.name: reconciler.hooks for reconciler in left}
-    return interim_config, {**hooks, **outgoing_hooks}
 
 
 def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
-from tests.end_to_end.exclusive import DATA, ExclusiveCluster, now
+from tests.end_to_end.exclusive import DATA, SYSTEM, ExclusiveCluster, now
 from tests.required import require
 from tests.watchdog.stand_in import StandIn
 
@@ -55,11 +55,11 @@ class FenceTests(SynchronousTestCase):
     def test_second_change_waits_for_the_stop_and_then_proceeds(self) -> None:
         cluster = self.cluster
         options = "--yes", "-c", str(cluster.root / "flip.json"), "--id", HEIR
-        cluster.delay("down", OWNER, 8)
-        cluster.flip("data", "add", "ip", DATA[1], *options).check_returncode()
+        cluster.flip("data", "add", SYSTEM, DATA[1], *options).check_returncode()
+        cluster.delay("down", OWNER, 5)
         at = now()
-        cluster.flip("data", "remove", "ip", DATUM, *options).check_returncode()
-        second = cluster.flip("data", "add", "ip", DATUM, *options)
+        cluster.flip("data", "remove", SYSTEM, DATUM, *options).check_returncode()
+        second = cluster.flip("data", "add", SYSTEM, DATUM, *options)
         second.check_returncode()
         stopped = [run.datum for run in cluster.records_since(at, OWNER, "down", "end")]
         assert_that(stopped, has_item(DATUM))
