@@ -164,6 +164,13 @@ class WaitingTests(StoppingCase):
         self.world.run_until(lambda: ARBITER not in self.revision.members, 2 * FAILOVER)
         assert_that(self.resets.machines, empty())
 
+    def test_owner_that_has_not_applied_the_change_keeps_the_barrier(self):
+        self.start()
+        self.owner.cannot_switch = True
+        self.commit(unlist_owner)
+        self.world.run(5)
+        assert_that(self.attempt(regroup), instance_of(StopInProgress))
+
     def test_stop_that_outlasts_its_timeout_ends_the_wait_with_advice(self):
         self.begin_stop(rename, hook_timeout=10_000)
         self.slow(STOP)
@@ -234,6 +241,19 @@ class UnaffectedTests(StoppingCase):
         confirmed_at = self.world.now
         self.world.run_until(lambda: not self.revision.fences, 2 * FAILOVER)
         assert_that(self.heir.config.systems["ipx"].lease, less_than(self.world.now - confirmed_at))
+
+    def test_step_that_has_to_wait_does_not_delay_the_end_of_a_barrier(self):
+        """The removed server stays for the long lease of a system in which it still votes."""
+        file = system(**FENCED, voters=[OWNER, HEIR])
+        systems(file)["db"] = FENCED | {"alive": "ip_up", "down": "ip_down", "data": [TWO]}
+        systems(file)["db"]["lease"] = 17_000
+        for id in (OWNER, HEIR):
+            file["servers"][id]["systems"] = ["ip", "db"]
+        self.start(file)
+        self.slow(4)
+        self.commit(rename, remove(ARBITER))
+        self.world.run_until(lambda: not self.revision.fences, 10)
+        assert_that(ARBITER, is_in(self.revision.members))
 
     def test_system_without_a_fence_changes_again_at_once(self):
         self.start(system(exclusive=True, type="failover", data=[ONE], order=[OWNER, HEIR]))
