@@ -23,20 +23,16 @@ PLANNED = ("drain a", "leave a")
 CHECK = {"tcp": "127.0.0.1:80", "expect": "primary"}
 UNITS = ["db.service"]
 
-
 def section(heading):
     return PAGE.read_text().partition(f"{heading}\n")[2].partition("\n## ")[0]
-
 
 def documented_times(heading):
     """Return the seconds in the last column of a section's table."""
     last_cells = re.findall(r"([^|]*)\|$", section(heading), re.M)
     return [float(seconds) for seconds in re.findall(r"([\d.]+) s\b", " ".join(last_cells))]
 
-
 def pair(config=None, **settings):
     return described(config, data=[FOUR], **settings)
-
 
 def trio(config=None, **settings):
     """Return the servers a and b with one VIP, and the arbiter c."""
@@ -45,28 +41,22 @@ def trio(config=None, **settings):
     description["servers"]["c"] = {"ip": "10.0.0.3", "port": 2200}
     return description
 
-
 def exclusive(**settings):
     description = trio(exclusive=True, **settings)
     del description["cluster"]["system"]["ip"]["config"]["kernel_lease"]
     return description
 
-
 def fenced():
     return exclusive(fence="watchdog", units=UNITS)
-
 
 def peer_serves(world):
     return bool(world[STANDBY].held())
 
-
 def owner_stopped(world):
     return not world[OWNER].served
 
-
 def check_time(check, results):
     return results * max(check.interval, check.timeout) + check.timeout
-
 
 class TimeTests(ClusterTestCase):
     def setUp(self):
@@ -141,9 +131,13 @@ class TimeTests(ClusterTestCase):
 
     def test_exclusive_system(self):
         service = exclusive(units=UNITS)
+        relayed = exclusive()
+        relayed["servers"]["d"] = {"ip": "10.0.0.4", "port": 2200}
+        giving_way = 2 * kept(self.system(relayed).lease) + self.invariants.truth.settling
         self.row(exclusive(), FAILURES, owner_stopped, self.system(exclusive()).lease)
         self.row(exclusive(), FAILURES, peer_serves, self.lease_failover(exclusive()))
         self.row(service, ["reboot a"], peer_serves, self.lease_failover(service))
+        self.row(relayed, ["cut a/b,c"], peer_serves, giving_way)
         self.row(exclusive(), PLANNED, peer_serves, self.delay)
         self.expect_table("## An exclusive system", self.bounds)
 
