@@ -99,6 +99,12 @@ class SurvivalTests(HoldCase):
     def test_manual_failback_does_not_displace_an_owner_that_has_kept_everything(self):
         self.expect_survival(**UNITS, failback="manual")
 
+    def test_vip_with_a_single_attempt_survives_one_second_less(self):
+        self.hold(**UNITS, alive_attempts=1)
+        self.await_old_renewal()
+        self.outage(NETWORK, self.stated_outage() - 1)
+        self.expect_undisturbed()
+
     def test_outage_of_one_more_second_stops_the_service(self):
         self.hold(**HOOKS)
         self.await_old_renewal()
