@@ -18,6 +18,7 @@ from hamcrest import (
 
 from flip.exclusive.transport import LeaseTransport
 from flip.membership import service
+from flip.membership.quorum import QuorumTracker
 from flip.reconciler.voter_watch import VoterWatch
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.world import Violation
@@ -140,6 +141,8 @@ class GivingWayTests(LostVotersCase):
         assert_that(self.world["n0"].held("web"), equal_to({"web"}))
 
     def test_next_owner_without_voters_costs_no_second_lease(self):
+        """In a large cluster, probes would take long to notice the cuts."""
+        self.patch(QuorumTracker, "is_cut", lambda tracker, member: False)
         file = described()
         file["servers"]["n2"]["systems"] = ["ip"]
         self.start(file)
@@ -299,6 +302,7 @@ class CommonLossTests(LostVotersCase):
         self.expect_no_hooks("n0", began)
 
     def test_voters_that_return_without_their_state(self):
+        self.patch(VoterWatch, "_publish", lambda watch, lacking: None)  # as with an older peer
         self.start(failback="manual")
         began = self.world.now
         for id in FAR:
