@@ -108,6 +108,13 @@ class GivingWayTests(LostVotersCase):
         self.world.cut(["n0"], FAR)
         assert_that(calling(self.world.run).with_args(60), raises(Violation, "n0 has blocked ip"))
 
+    def test_invariant_finds_a_node_that_does_not_return(self):
+        self.patch(VoterWatch, "_consider_returning", lambda watch, system: None)
+        self.give_way(check=CHECK)
+        self.inject("drift n0:1%", 0)  # makes `FailureDetected` look at the excluded node
+        self.world.heal()
+        assert_that(calling(self.world.run).with_args(60), raises(Violation, "needlessly avoided"))
+
     def test_fenced_owner_gives_way_without_a_reset(self):
         self.start(fence="watchdog")
         self.await_owner("n0")

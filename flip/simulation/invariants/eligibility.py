@@ -25,13 +25,14 @@ from flip.simulation.health import (
 )
 from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.lost_voters import has_given_way
 from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import Point, provided
 from flip.simulation.world import World
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause
 
 SLACK = 1.0  # seconds allowed for scheduling delays
 DRAIN_INTERVAL = 0.25  # seconds between checks of the drains, and of the pauses
@@ -125,6 +126,9 @@ class FailureDetected(Invariant):
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
             best, worst = true_health(machine, name)
             state = machine.eligibility_state(name)
+            if has_given_way(machine, name):  # `GivesWay` checks that; it hides the node's health
+                eligibility = machine.running_node.parts.reconciler.eligibility
+                state = eligibility.state_without(name, ExclusionCause.NO_VOTERS)
             if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"

@@ -8,7 +8,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState
+from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
 
 
 class GivesWay(Invariant):
@@ -17,6 +17,8 @@ class GivesWay(Invariant):
     Both must be ready, and the neighbour eligible. The time allowed is two leases, one to notice
     and one to wait, plus `GroundTruth.settling`. Nothing is checked while packets are lost,
     configurations differ, or a machine is slow or considers all its peers dead.
+
+    Within the same time, a ready node that reaches a majority again must stop giving way.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -31,18 +33,27 @@ class GivesWay(Invariant):
         self._next = now + PACE
         before = self._since
         self._since = {}
-        if self.world.network.whole or self._is_disturbed():
+        if not any(system.exclusive for system in self.world.base.systems.values()):
             return
         for machine in self.truth.running():
             for name in machine.config.me.systems:
                 system = machine.config.systems[name]
-                if not (system.exclusive and self._blocks(machine, system)):
+                problem = self._problem(machine, system) if system.exclusive else None
+                if problem is None or self._is_disturbed():
                     continue
                 key = machine.id, name, self.truth.epoch
                 since = self._since[key] = before.get(key, now)
                 lease = kept(self.truth.former_leases.lease(system))
                 if now - since > 2 * lease + self.truth.settling:
-                    raise self.violated(f"{machine.id} has blocked {name} for {now - since:.3f} s")
+                    raise self.violated(
+                        f"{machine.id} has {problem} {name} for {now - since:.3f} s"
+                    )
+
+    def _problem(self, machine: Machine, system: System) -> str | None:
+        if has_given_way(machine, system.name):
+            could_return = _is_ready(machine) and self._has_voters(machine, system)
+            return "needlessly avoided" if could_return else None
+        return "blocked" if not self.world.network.whole and self._blocks(machine, system) else None
 
     def _is_disturbed(self) -> bool:
         machines = list(self.truth.running())
@@ -65,6 +76,9 @@ class GivesWay(Invariant):
         is_fit = machine.eligibility_state(system.name) is EligibilityState.FIT
         if system.role_check or not (is_server and is_fit and _is_ready(machine)):
             return False  # with a role check, R11 chooses the owner
+        return self._has_voters(machine, system)
+
+    def _has_voters(self, machine: Machine, system: System) -> bool:
         voters = (peer for peer in self._neighbours(machine) if peer.id in system.voters)
         granting = sum(
             voter.beliefs.can_grant
@@ -76,6 +90,12 @@ class GivesWay(Invariant):
 
     def _neighbours(self, machine: Machine) -> list[Machine]:
         return [self.world[id] for id in self.truth.ids(self.truth.neighbours(machine.id))]
+
+
+def has_given_way(machine: Machine, name: str) -> bool:
+    """Return whether a running node advertises that the voters of a system do not answer it."""
+    is_excluded = machine.eligibility_state(name) is EligibilityState.EXCLUDED
+    return is_excluded and exclusion_cause(machine.beliefs.record, name) is ExclusionCause.NO_VOTERS
 
 
 def _is_ready(machine: Machine) -> bool:
