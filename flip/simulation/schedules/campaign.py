@@ -41,6 +41,8 @@ class Tally:
     :ivar overlap: the longest time for which two connected nodes held the same data point.
     :ivar unguarded: the total seconds with two owners while one ran neither flip nor a guard.
     :ivar simulated: the total simulated seconds.
+    :ivar in_window: the number of passed schedules that reached the stop window (`StopWindow`).
+    :ivar window_events: the number of those schedules, by the kind of event in the window.
     """
 
     count: int = 0
@@ -49,6 +51,8 @@ class Tally:
     overlap: float = 0.0
     unguarded: float = 0.0
     simulated: float = 0.0
+    in_window: int = 0
+    window_events: dict[str, int] = field(default_factory=dict)
 
     def __iadd__(self, other: Tally) -> Self:
         self.count += other.count
@@ -58,6 +62,9 @@ class Tally:
         self.overlap = max(self.overlap, other.overlap)
         self.unguarded += other.unguarded
         self.simulated += other.simulated
+        self.in_window += other.in_window
+        for event, count in other.window_events.items():
+            self.window_events[event] = self.window_events.get(event, 0) + count
         return self
 
     def recovery(self, share: float) -> int:
@@ -120,6 +127,8 @@ def play_seeds(seeds: range, generator: Generator = generate) -> Tally:
         tally.overlap = max(tally.overlap, outcome.overlap)
         tally.unguarded += outcome.unguarded
         tally.simulated += outcome.simulated
+        if outcome.window_events:
+            tally += Tally(in_window=1, window_events=dict.fromkeys(outcome.window_events, 1))
     return tally
 
 

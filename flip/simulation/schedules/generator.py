@@ -31,6 +31,7 @@ from flip.simulation.schedules.clusters import (
     crowded,
     share_lease,
 )
+from flip.simulation.schedules.fenced_changes import with_fenced_changes
 from flip.simulation.schedules.lease_faults import (
     alone,
     blackout,
@@ -72,6 +73,7 @@ SERVICES = 5_000_000  # units, roles, pauses and watchdogs
 SILENCE = 6_000_000  # primaries that are silent or slow to boot
 HUNG_DISKS = 7_000_000  # disks that hang
 OUTDATED = 8_000_000  # nodes that stay on an older configuration
+FENCED_CHANGES = 9_000_000  # changes and faults while a change stops a fenced resource
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -82,10 +84,13 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     only a quarter of the schedules have changes. From seed `PENALTIES` on, the system has several
     checks. From seed `SERVICES` on, it has a service instead, and from seed `SILENCE` on a primary.
     From seed `HUNG_DISKS` on, disks hang in a schedule of any earlier kind. From seed `OUTDATED`
-    on, nodes stay on an older configuration for minutes.
+    on, nodes stay on an older configuration for minutes. From seed `FENCED_CHANGES` on, a change
+    slowly stops a fenced resource.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= FENCED_CHANGES:
+        return with_fenced_changes(seed, servers)
     if seed >= OUTDATED:
         return _with_hold(with_outdated_nodes(seed, servers))
     if seed >= HUNG_DISKS:

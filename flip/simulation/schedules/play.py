@@ -6,7 +6,7 @@ import math
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from twisted.logger import ILogObserver, LogEvent, globalLogPublisher
 from twisted.python.failure import Failure
@@ -23,6 +23,7 @@ from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
 from flip.simulation.schedules.schedule import Schedule
+from flip.simulation.schedules.stop_window import StopWindow
 from flip.simulation.schedules.stops import LEAVING as LEAVING  # a released name
 from flip.simulation.schedules.stops import RESTARTING as RESTARTING  # a released name
 from flip.simulation.schedules.stops import StopLimit
@@ -42,12 +43,14 @@ class ScheduleResult:
     :ivar unguarded: the seconds for which an exclusive data point had two owners while one ran
         neither flip nor a guard.
     :ivar simulated: the total simulated seconds.
+    :ivar window_events: the kinds of event that happened while a change stopped a fenced resource.
     """
 
     recovery: float
     overlap: float
     unguarded: float
     simulated: float
+    window_events: tuple[str, ...] = ()
 
 
 def recovery_bound(config: Config) -> float:
@@ -86,6 +89,7 @@ def play(
     world = schedule.world()
     invariants = Invariants(world)
     stops = StopLimit(world)
+    window = StopWindow(world)
     failures: list[Failure] = []
     with collecting_failures(failures):
         try:
@@ -100,7 +104,7 @@ def play(
             outcome = _recover(world, invariants, stops)
             if failures:
                 raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
-            return outcome
+            return replace(outcome, window_events=tuple(sorted(window.events)))
         except (Violation, BadFault):
             raise
         except Exception as error:  # raised by a node's timer or datagram callback
