@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
+import signal
 import sys
 import tempfile
 import time
@@ -41,6 +42,8 @@ def main() -> int:
         print(f"make chaos cannot run: {reason}", file=sys.stderr)
         return 2
     install_signal_handlers()
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:  # not under nohup
+        signal.signal(signal.SIGHUP, signal.getsignal(signal.SIGTERM))
     directory = Path(tempfile.mkdtemp(prefix="flip-chaos-"))
     print(f"{options.rounds} rounds of 1 to 3 minutes, {options.jobs} at a time", flush=True)
     results: list[Result] = []

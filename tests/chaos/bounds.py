@@ -37,6 +37,19 @@ def failover(kind: Kind, nodes: int) -> float:
     return max(detection, lease_wait(kind))
 
 
+def giving_way(kind: Kind, nodes: int) -> float:
+    """Return the time from a partial partition of the owner until a peer serves."""
+    return 2 * lease_wait(kind) + probe_round(nodes) + PING_TIMEOUT + 2 * DELAY + 1
+
+
+def promotion(kind: Kind, nodes: int) -> float:
+    """Return the time from a switchover until the new primary serves."""
+    return 3.0
+
+
+SINGLE_EVENTS = {"failure": failover, "partition": giving_way, "switchover": promotion}
+
+
 def recovery(kind: Kind, nodes: int) -> float:
     """Return the time from the last of any series of faults until a node serves."""
     convergence = 3 * probe_round(nodes) + 3 * SLOWEST_PROBE + GOSSIP_INTERVAL + 2 * DELAY + 1

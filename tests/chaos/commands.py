@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
+from copy import deepcopy
 
 from tests.chaos import edits
 from tests.chaos.clusters import NODE_LOCAL, Json
@@ -114,9 +115,17 @@ def _changing(lab: Lab, host: str) -> Iterator[Json]:
     lab.wait(download, f"the configuration of {host}")
     text = re.sub(r"(?m)^\s*//.*", "", path.read_text())
     file, _ = json.JSONDecoder().raw_decode(text, text.index("{"))  # notes may surround it
+    before = deepcopy(file)
     yield file
     path.write_text(json.dumps(file, indent=2))
-    lab.observers.begin("".join(sorted(file["servers"])), Verb.SERVERS)
-    for voters in edits.voter_lists(file):
-        lab.observers.begin("".join(sorted(voters)), Verb.VOTERS)
+    _note_change(lab, host, before, file)
     _start(lab, host, "apply", str(path), "--yes")
+
+
+def _note_change(lab: Lab, host: str, before: Json, after: Json) -> None:
+    lab.observers.begin("".join(sorted(after["servers"])), Verb.SERVERS)
+    for voters in edits.voter_lists(after):
+        lab.observers.begin("".join(sorted(voters)), Verb.VOTERS)
+    for resource in lab.cluster.resources:
+        if edits.terms(before, resource) != edits.terms(after, resource):
+            lab.observers.begin(host, Verb.CHANGED, resource.name)

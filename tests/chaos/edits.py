@@ -17,6 +17,13 @@ def voter_lists(file: Json) -> list[list[str]]:
     return [system["voters"] for system in systems(file).values() if "voters" in system]
 
 
+def terms(file: Json, resource: Resource) -> object:
+    """Return what a node must know about a resource's system in order to take it over."""
+    name = system_name(file, resource)
+    system = systems(file)[name]
+    return name, system.get("lease"), sorted(system.get("voters", [])), sorted(file["servers"])
+
+
 def rename(file: Json, resource: Resource) -> None:
     old = system_name(file, resource)
     new = f"{old}2"

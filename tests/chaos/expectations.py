@@ -77,8 +77,11 @@ def is_contested(state: State, resource: Resource) -> bool:
 
 def bound(state: State, resource: Resource) -> float:
     """Return the seconds that the guarantees allow after the last disturbance."""
-    formula = bounds.failover if state.hosts(Verb.FAILS_ALONE) else bounds.recovery
-    return formula(resource.kind, len(servers(state)))
+    nodes = len(servers(state))
+    for event, formula in bounds.SINGLE_EVENTS.items():
+        if state.hosts(Verb.ONLY, event):
+            return formula(resource.kind, nodes)
+    return bounds.recovery(resource.kind, nodes)
 
 
 def deadline(state: State, resource: Resource) -> float:

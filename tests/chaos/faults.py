@@ -172,7 +172,6 @@ def _set_role(lab: Lab, host: str, role: Verb) -> None:
 def repair(lab: Lab) -> None:
     """End all faults. What the operator has changed stays."""
     state = lab.observers.state()
-    lab.observers.end(Verb.FAILS_ALONE)
     for delay in lab.directory.glob("*.slow-*"):
         delay.unlink(missing_ok=True)
     for host in state.hosts(Verb.SILENT):

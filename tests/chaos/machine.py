@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flip.volatile import VolatileFile
+from tests.chaos.clusters import CLIENT
 from tests.chaos.observers import NoVerdict, Observers
 from tests.chaos.switch import Switch
 from tests.chaos.timeline import Verb
@@ -67,8 +68,10 @@ class Machine:
     def start(self) -> None:
         """Power the host on, and start or thaw its daemon, as far as necessary."""
         with self._power:
-            if self._observers.state().has(self.name, Verb.OFF):
-                self._switch.plug(self._host, True)
+            state = self._observers.state()
+            if state.has(self.name, Verb.OFF):
+                is_unplugged = state.has(self.name, Verb.CUT, CLIENT)
+                self._switch.plug(self._host, not is_unplugged)
                 self._observers.end(Verb.OFF, Verb.RESET, host=self.name)
             if self.has_daemon:
                 self._signal_all(signal.SIGCONT)
@@ -76,6 +79,7 @@ class Machine:
                 command = self._host.command(*node_command(self.file, self.name))
                 log = self._directory / f"{self.name}.log"
                 self._daemon = Process(command, log, environ=self._environ)
+                self._observers.begin(self.name, Verb.STARTED, str(self._daemon.pid))
 
     def await_start(self) -> None:
         """Wait until the daemon has opened its port, or has failed to."""

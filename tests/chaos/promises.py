@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from tests.chaos import bounds
 from tests.chaos.clusters import FENCED_LEASE, Kind, Resource
+from tests.chaos.excuses import find_excuse
 from tests.chaos.expectations import (
     deadline,
     is_alone,
@@ -16,16 +17,29 @@ from tests.chaos.expectations import (
     reaches_voters,
     servers,
 )
-from tests.chaos.timeline import State, Timeline, Verb, beginnings, between, duration, periods
+from tests.chaos.timeline import (
+    State,
+    Timeline,
+    Verb,
+    beginnings,
+    between,
+    duration,
+    periods,
+    until,
+)
 
 
 class Breach(NamedTuple):
-    """A broken promise."""
+    """A broken promise.
+
+    :ivar excuse: the stated exception that covers it, if any.
+    """
 
     at: float
     name: str
     resource: Resource
     detail: str
+    excuse: str = ""
 
 
 def judge(timeline: Timeline, resources: Sequence[Resource]) -> list[Breach]:
@@ -50,7 +64,10 @@ def never_two_owners(timeline: Timeline, resource: Resource) -> Iterator[Breach]
 
 def served_in_time(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     for period in _overdue(timeline, resource, is_out):
-        yield Breach(period[0].begin, "outage", resource, f"for {duration(period):.1f} s")
+        late = [state for state in period if state.end > deadline(state, resource)]
+        excuses = [find_excuse("outage", until(timeline, state), resource) for state in late]
+        excuse = excuses[0] if all(excuses) else ""
+        yield Breach(period[0].begin, "outage", resource, f"for {duration(period):.1f} s", excuse)
 
 
 def one_owner_after_repair(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
@@ -100,7 +117,10 @@ def no_needless_reset(timeline: Timeline, resource: Resource) -> Iterator[Breach
     for state, fact in beginnings(timeline, Verb.RESET):
         last_lease = between(timeline, state.begin - FENCED_LEASE, state.begin)
         if not _needs_reset(last_lease, fact.host, resource):
-            yield Breach(state.begin, "needless reset", resource, f"of {fact.host}")
+            is_stopping = state.has(fact.host, Verb.STOPPING, resource.name)
+            history = until(timeline, state)
+            excuse = find_excuse("needless reset", history, resource) if is_stopping else ""
+            yield Breach(state.begin, "needless reset", resource, f"of {fact.host}", excuse)
 
 
 COMMON_PROMISES = (served_in_time, acquired_only_with_quorum)

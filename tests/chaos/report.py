@@ -15,7 +15,7 @@ from tests.chaos.rounds import Result
 from tests.chaos.timeline import Verb, beginnings
 
 ROW = "{:<17}{:>7}{:>7}{:>14}{:>17}{:>17}{:>8}"
-HEADINGS = ("", "rounds", "mixed", "acquisitions", "one failure", "any faults", "broken")
+HEADINGS = ("", "rounds", "mixed", "acquisitions", "one event", "any faults", "broken")
 
 
 def verdict(result: Result) -> str:
@@ -38,8 +38,10 @@ def describe(result: Result) -> Iterator[str]:
     steps = ", ".join(f"{step} {host}" for step, host in result.steps)
     title = f"{result.cluster.name}{old}, {result.story.__name__}: {steps}".replace("_", " ")
     yield f"seed {result.seed}: {verdict(result)}: {title}"
-    for at, name, resource, detail in result.breaches:
+    for at, name, resource, detail, excuse in result.breaches + result.excused:
         yield f"    {name} at {at - result.began:.1f} s: {resource.name} ({resource.kind}) {detail}"
+        if excuse:
+            yield f"        a stated exception: {excuse}"
     if result.problem:
         yield f"    incomplete: {result.problem}"
 
@@ -66,6 +68,7 @@ def summary(results: Sequence[Result]) -> Iterator[str]:
     yield _tally("Commands refused or cut short", (name for name, status in commands if status))
     yield f"Slow stops: {_count(results, Verb.STOPPING)}. Resets: {_count(results, Verb.RESET)}."
     yield _tally("Breaches", (breach.name for result in results for breach in result.breaches))
+    yield _tally("Excused", (breach.excuse for result in results for breach in result.excused))
     yield _tally("Rounds", map(verdict, results))
 
 
@@ -90,10 +93,11 @@ def _acquisitions(result: Result, kind: Kind) -> int:
 
 
 def _waits(results: Iterable[Result], kind: Kind, alone: bool) -> Iterator[tuple[float, float]]:
-    """Yield each wait for service with its bound: those after single failures, or the others."""
+    """Yield each wait for service with its bound: those after single events, or the others."""
     for result in results:
-        for state, resource in product(result.timeline, _resources(result, kind)):
-            counts = state.begin > result.settled and bool(state.hosts(Verb.FAILS_ALONE)) == alone
+        excused = {breach.resource for breach in result.excused}
+        for state, resource in product(result.timeline, set(_resources(result, kind)) - excused):
+            counts = state.begin > result.settled and bool(state.hosts(Verb.ONLY)) == alone
             if counts and is_out(state, resource):
                 yield state.end - state.disturbed, bound(state, resource)
 

@@ -42,6 +42,7 @@ class Result:
     steps: list[tuple[str, str]] = field(default_factory=list)
     commands: list[tuple[str, int]] = field(default_factory=list)
     breaches: list[Breach] = field(default_factory=list)
+    excused: list[Breach] = field(default_factory=list)
     problem: str = ""
 
     @property
@@ -72,7 +73,9 @@ def play(seed: int, versions: Versions, parent: Path) -> Result:
     except Exception as error:  # noqa: BLE001 - reported as a round without a verdict
         result.problem = str(error) if isinstance(error, NoVerdict) else repr(error)
         (result.directory / "traceback").write_text(traceback.format_exc())
-    result.breaches = judge(result.timeline, cluster.resources)
+    found = judge(result.timeline, cluster.resources)
+    result.breaches = [breach for breach in found if not breach.excuse]
+    result.excused = [breach for breach in found if breach.excuse]
     return result
 
 

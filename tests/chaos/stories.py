@@ -41,7 +41,7 @@ def one_failure(lab: Lab) -> None:
     """The owner fails, and the tightest bounds apply."""
     (owner,) = lab.owners()
     lab.do(lab.random.choice(FAILURES), owner)
-    lab.observers.begin(owner, Verb.FAILS_ALONE)
+    _time(lab, owner, "failure")
 
 
 def random_steps(lab: Lab) -> None:
@@ -53,6 +53,7 @@ def partial_partition(lab: Lab) -> None:
     """The owner loses most voters, but is not voted down."""
     (owner,) = lab.owners()
     lab.do(faults.cut_all_but_one, owner)
+    _time(lab, owner, "partition")
     _strike(lab, INTERRUPTIONS, lab.random.randint(0, 1))
 
 
@@ -98,13 +99,19 @@ def slow_change(lab: Lab) -> None:
     lab.pause(lab.random.uniform(2, 8))
     if lab.random.random() < 0.6 and lab.machines[owner].has_daemon:
         lab.do(lab.random.choice([faults.kill, faults.freeze, faults.isolate]), owner)
+    else:
+        commands.await_success(lab)
 
 
 def switchover(lab: Lab) -> None:
-    _strike(lab, FAULTS, lab.random.randint(0, 1))
+    """The databases swap their roles in a healthy cluster, and swap them back among faults."""
     lab.do(faults.demote, "a")
-    lab.pause(lab.random.choice(PAUSES))
     lab.do(faults.promote, "b")
+    _time(lab, "b", "switchover")
+    _strike(lab, FAULTS, 1)
+    lab.do(faults.demote, "b")
+    lab.pause(lab.random.choice(PAUSES))
+    lab.do(faults.promote, "a")
     _strike(lab, (*FAULTS, *COMMANDS), lab.random.randint(0, 2))
 
 
@@ -164,6 +171,13 @@ def _strike(lab: Lab, steps: Sequence[Step], count: int) -> None:
         step, host = lab.random.choice(choices)
         unused.remove(step)
         lab.do(step, host)
+
+
+def _time(lab: Lab, host: str, event: str) -> None:
+    """Hold flip to the bound for the single event that has just happened."""
+    lab.observers.begin(host, Verb.ONLY, event)
+    lab.await_outcome()
+    lab.observers.end(Verb.ONLY)
 
 
 def _grow(lab: Lab) -> None:

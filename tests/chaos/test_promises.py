@@ -26,13 +26,13 @@ class TimelineCase(SynchronousTestCase):
                 host, verb, *target = change[1:].split()
                 events.append(Event(at, change[0] == "+", Fact(host, Verb(verb), *target)))
         found = judge(replay(events, 200), [self.resource])
-        assert_that(tuple(breach.name for breach in found), equal_to(breaches))
+        assert_that(tuple(breach.excuse or breach.name for breach in found), equal_to(breaches))
 
 
 class OrdinaryTests(TimelineCase):
     def test_single_failure_has_the_detection_time(self):
-        self.expect({10: f"{A_OFF}, +a fails_alone", 16: B_SERVES})
-        self.expect({10: f"{A_OFF}, +a fails_alone", 16.2: B_SERVES}, "outage")
+        self.expect({10: f"{A_OFF}, +a only failure", 16: B_SERVES})
+        self.expect({10: f"{A_OFF}, +a only failure", 16.2: B_SERVES}, "outage")
 
     def test_recovery_counts_from_the_last_fault(self):
         self.expect({10: A_OFF, 20: "+b lossy c", 45: B_SERVES})
@@ -98,6 +98,19 @@ class ExclusiveTests(TimelineCase):
         self.expect({5: "+ab voters", 10: A_OFF})
         self.expect({5: "+bc voters", 10: A_OFF}, "outage")
 
+    def test_partial_partition_is_excused_only_for_an_old_owner(self):
+        self.cluster = "+abcde servers, +abcde voters"
+        partition = {10: "+a cut b, +a cut c, +a cut d", 15: A_RELEASES}
+        self.expect({2: "+a old", **partition}, "old owner without voters")
+        self.expect({2: "+b old", **partition}, "outage")
+        self.expect({2: "+a old", **partition, 100: "+a cut e"}, "outage")
+        self.expect({2: "+a old", **partition, 100: "-a cut b"}, "outage")
+
+    def test_blocked_tcp_is_excused_only_within_the_quorum_and_after_a_change(self):
+        self.expect({5: "+b no_tcp c, +a changed R", 10: A_OFF}, "change without tcp")
+        self.expect({5: "+b no_tcp a, +a changed R", 10: A_OFF}, "outage")
+        self.expect({5: "+b no_tcp c", 10: A_OFF}, "outage")
+
     def test_service_that_a_dead_daemon_left_behind_is_no_failover(self):
         self.expect({10: "+a down"}, "outage")
 
@@ -127,6 +140,17 @@ class FencedTests(TimelineCase):
     def test_quick_stop_needs_a_reset_only_if_no_process_can_run_it(self):
         self.expect_at_reset({27: "+a down, +a unguarded"})
         self.expect_at_reset({27: "+a down"}, "needless reset")
+
+    def test_reset_is_excused_if_half_of_the_voters_restart_during_a_change(self):
+        change = {5: "+b changed R, +a stopping R"}
+        self.expect_at_reset({**change, 10: "+b started, +c started"}, "voters restarted")
+        self.expect_at_reset({**change, 2: "+b started", 10: "+c started"}, "needless reset")
+        self.expect_at_reset({5: "+a stopping R", 10: "+b started, +c started"}, "needless reset")
+
+    def test_reset_is_excused_if_an_old_node_makes_a_second_change(self):
+        change = {4: "+b old, +b changed R, +b runs 1-apply", 5: "+a stopping R"}
+        self.expect_at_reset({**change, 10: "+b runs 2-apply"}, "second change through old node")
+        self.expect_at_reset({**change, 10: "+c runs 2-apply"}, "needless reset")
 
     def test_host_that_holds_nothing_is_never_reset(self):
         self.expect({27: "+c down, +c unguarded", 30: "+c reset"}, "needless reset")

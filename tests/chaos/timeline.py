@@ -22,6 +22,7 @@ class Verb(StrEnum):
     EXITED = auto()  # its daemon has ended unasked
     # Caused by the lab:
     OLD = auto()  # it runs the previous release
+    STARTED = auto()  # a daemon, with this process ID
     OFF = auto()
     DOWN = auto()  # its daemon is dead, frozen or starting
     LEAVING = auto()  # its daemon was told to stop
@@ -30,12 +31,13 @@ class Verb(StrEnum):
     NO_TCP = auto()
     LOSSY = auto()
     RUNS = auto()  # an operator's command
+    CHANGED = auto()  # the name, lease, voters or servers of a resource's system, or tried to
     REMOVED = auto()  # the operator has tried to remove its server
     PRIMARY = auto()
     STANDBY = auto()
     STALE = auto()  # its database claims to be the primary, but was replaced
     SILENT = auto()  # its database does not answer
-    FAILS_ALONE = auto()  # its failure is the only one, in a settled cluster
+    ONLY = auto()  # nothing else has happened but this one of `bounds.SINGLE_EVENTS`
     # These have several hosts, one letter each: a list that is, or may be, configured.
     SERVERS = auto()
     VOTERS = auto()
@@ -121,6 +123,10 @@ def between(timeline: Timeline, begin: float, end: float) -> Timeline:
         for state in timeline
         if state.end > begin and state.begin < end
     ]
+
+
+def until(timeline: Timeline, last: State) -> Timeline:
+    return timeline[: timeline.index(last) + 1]
 
 
 def beginnings(timeline: Timeline, verb: Verb) -> Iterator[tuple[State, Fact]]:
