@@ -99,6 +99,8 @@ def _play_all(seeds: range, jobs: int, versions: Versions, directory: Path) -> I
                 yield from (future.result() for future in done)
         finally:
             interrupted.set()
+            if playing:
+                print(f"Interrupted; removing {len(playing)} labs.", flush=True)
 
 
 def _keep_only(failed: Sequence[Result], directory: Path) -> None:

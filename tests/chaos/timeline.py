@@ -31,7 +31,7 @@ class Verb(StrEnum):
     NO_TCP = auto()
     LOSSY = auto()
     RUNS = auto()  # an operator's command
-    CHANGED = auto()  # the name, lease, voters or servers of a resource's system, or tried to
+    CHANGED = auto()  # the operator has tried there to change the `edits.terms` of a resource
     REMOVED = auto()  # the operator has tried to remove its server
     PRIMARY = auto()
     STANDBY = auto()
