@@ -23,16 +23,20 @@ PLANNED = ("drain a", "leave a")
 CHECK = {"tcp": "127.0.0.1:80", "expect": "primary"}
 UNITS = ["db.service"]
 
+
 def section(heading):
     return PAGE.read_text().partition(f"{heading}\n")[2].partition("\n## ")[0]
+
 
 def documented_times(heading):
     """Return the seconds in the last column of a section's table."""
     last_cells = re.findall(r"([^|]*)\|$", section(heading), re.M)
     return [float(seconds) for seconds in re.findall(r"([\d.]+) s\b", " ".join(last_cells))]
 
+
 def pair(config=None, **settings):
     return described(config, data=[FOUR], **settings)
+
 
 def trio(config=None, **settings):
     """Return the servers a and b with one VIP, and the arbiter c."""
@@ -41,22 +45,28 @@ def trio(config=None, **settings):
     description["servers"]["c"] = {"ip": "10.0.0.3", "port": 2200}
     return description
 
+
 def exclusive(**settings):
     description = trio(exclusive=True, **settings)
     del description["cluster"]["system"]["ip"]["config"]["kernel_lease"]
     return description
 
+
 def fenced():
     return exclusive(fence="watchdog", units=UNITS)
+
 
 def peer_serves(world):
     return bool(world[STANDBY].held())
 
+
 def owner_stopped(world):
     return not world[OWNER].served
 
+
 def check_time(check, results):
     return results * max(check.interval, check.timeout) + check.timeout
+
 
 class TimeTests(ClusterTestCase):
     def setUp(self):
