@@ -141,6 +141,29 @@ FENCING = (
 )
 
 
+def _barrier(
+    meaning: str, *defines: str, expected: Outcome = Outcome.BROKEN, often: bool = True
+) -> Check:
+    return Check("barrier", meaning, expected, defines, often)
+
+
+BARRIER = (
+    _barrier("all rules", expected=Outcome.HOLDS),
+    _barrier("a restarted voter reports its grant as ended", "NO_STORED", often=False),
+    _barrier("a shorter list of voters is ignored", "NO_SHORTER", often=False),
+    _barrier("a move follows the removal of the fence", "NO_OBJECTION", often=False),
+    _barrier("E15 alone covers a removed voter", "NO_REMOVAL", expected=Outcome.HOLDS, often=False),
+    _barrier("no E15, all other rules", "NO_E15", expected=Outcome.HOLDS),
+    _barrier("no E15: a restarted voter reports its grant as ended", "NO_E15", "NO_STORED"),
+    _barrier("no E15: a shorter list of voters is ignored", "NO_E15", "NO_SHORTER"),
+    _barrier("no E15: a move follows the removal of the fence", "NO_E15", "NO_OBJECTION"),
+    _barrier("no E15: a removed voter's promise is ignored", "NO_E15", "NO_REMOVAL"),
+    _barrier("no E15: a change replaces a shorter list", "NO_E15", "REPLACE_SHORTER", often=False),
+    _barrier("reaches: the barrier is lifted", "SEEK=1", often=False),
+    _barrier("reaches: a renewal after the barrier's wait", "SEEK=2", often=False),
+)
+
+
 def _consensus(
     rule: str, meaning: str, *size: str, expected: Outcome = Outcome.BROKEN, often: bool = False
 ) -> Check:
@@ -172,7 +195,7 @@ CONSENSUS = (
     _consensus("SEEK=2", "reaches: the survivors decide alone", "SERVERS=2", "LOSSES=1"),
     _consensus("SEEK=3", "reaches: a lost disk is replaced", "LOSSES=1"),
 )
-ALL = (*WITH_ALL_RULES, *WITHOUT_A_RULE, *REACHED, *FENCING, *CONSENSUS)
+ALL = (*WITH_ALL_RULES, *WITHOUT_A_RULE, *REACHED, *FENCING, *BARRIER, *CONSENSUS)
 
 
 def missing() -> list[str]:
