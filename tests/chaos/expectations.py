@@ -33,7 +33,8 @@ def is_repaired(state: State) -> bool:
 
 def is_alone(state: State, host: str, resource: Resource) -> bool:
     """Return whether a host is cut off from everything that could give it quorum."""
-    peers = (running(state) | state.hosts(Verb.LEAVING)) - {host}
+    silent = state.hosts(Verb.DOWN) - state.hosts(Verb.WAKING)
+    peers = servers(state) - silent - {host}
     if resource.kind is Kind.PAIR:
         peers.add(WITNESS)
     sends = any(not state.has(host, Verb.CUT, peer) for peer in peers)

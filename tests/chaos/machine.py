@@ -73,6 +73,7 @@ class Machine:
                 is_unplugged = state.has(self.name, Verb.CUT, CLIENT)
                 self._switch.plug(self._host, not is_unplugged)
                 self._observers.end(Verb.OFF, Verb.RESET, host=self.name)
+            self._observers.begin(self.name, Verb.WAKING)
             if self.has_daemon:
                 self._signal_all(signal.SIGCONT)
             else:
@@ -89,6 +90,7 @@ class Machine:
         with self._power:
             if not self._observers.state().has(self.name, Verb.OFF):
                 self._observers.end(Verb.DOWN, Verb.LEAVING, Verb.UNGUARDED, host=self.name)
+            self._observers.end(Verb.WAKING, host=self.name)
 
     def signal_daemon(self, number: signal.Signals) -> None:
         """Kill, freeze or stop the daemon."""

@@ -64,6 +64,9 @@ class OrdinaryTests(TimelineCase):
         self.expect({10: "+a cut b, +c cut b", 17: B_SERVES})
         self.expect({10: "+a cut b, +c cut b", 18: B_SERVES}, "acquired without quorum")
 
+    def test_starting_peer_may_give_quorum_before_the_lab_sees_its_port(self):
+        self.expect({10: f"{A_OFF}, +c down", 50: "+c waking", 51: B_SERVES})
+
     def test_only_a_removed_daemon_may_exit(self):
         self.expect({10: "+c removed, +c exited"})
         self.expect({10: "+c exited"}, "daemon exited")

@@ -25,6 +25,7 @@ class Verb(StrEnum):
     STARTED = auto()  # a daemon, with this process ID
     OFF = auto()
     DOWN = auto()  # its daemon is dead, frozen or starting
+    WAKING = auto()  # its daemon is starting or thawing, and so may already answer
     LEAVING = auto()  # its daemon was told to stop
     UNGUARDED = auto()  # its lease watchdog is dead or frozen too
     CUT = auto()  # its datagrams do not reach the target
