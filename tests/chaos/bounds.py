@@ -9,6 +9,7 @@ DELAY = 0.1
 LEASES = {Kind.EXCLUSIVE: EXCLUSIVE_LEASE, Kind.FENCED: FENCED_LEASE}
 
 KERNEL_EXPIRY = KERNEL_LEASE + 1.2
+RESTART_GRACE = 10.0  # by which `flip restart` prolongs that
 DEMOTION = 2.0  # until a node knows that its database is a standby
 VOTER_OUTAGE = 2.4  # what a fenced owner survives
 

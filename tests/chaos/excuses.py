@@ -6,9 +6,10 @@ the page states it, so that the report can show how often each exception was nee
 
 from __future__ import annotations
 
+from tests.chaos import bounds
 from tests.chaos.clusters import Resource
 from tests.chaos.expectations import is_alone, is_owed, reaches_voters, running
-from tests.chaos.timeline import State, Timeline, Verb, beginnings
+from tests.chaos.timeline import State, Timeline, Verb, beginnings, duration
 
 
 def old_owner_without_voters(history: Timeline, resource: Resource) -> bool:
@@ -33,10 +34,12 @@ def change_without_tcp(history: Timeline, resource: Resource) -> bool:
 
 def voters_restarted(history: Timeline, resource: Resource) -> bool:
     """At least half of the voters restart while a configuration change is stopping the resource."""
-    starts = beginnings(history, Verb.STARTED)
-    restarted = {fact.host for state, fact in starts if _change_is_stopping(state, resource)}
-    lists = history[-1].hosts(Verb.VOTERS)
-    return all(2 * len(restarted.intersection(voters)) >= len(voters) for voters in lists)
+    stop = [state for state in history if _change_is_stopping(state, resource)]
+    if not stop:
+        return False
+    restarted = {fact.host for state, fact in beginnings(history, Verb.STARTED) if state in stop}
+    voters = min(stop[0].hosts(Verb.VOTERS), key=len)  # those that this change leaves
+    return 2 * len(restarted.intersection(voters)) >= len(voters)
 
 
 def second_change_through_old_node(history: Timeline, resource: Resource) -> bool:
@@ -46,6 +49,16 @@ def second_change_through_old_node(history: Timeline, resource: Resource) -> boo
         if is_old_change and _change_is_stopping(state, resource):
             return True
     return False
+
+
+def failure_during_restart(period: Timeline, host: str) -> bool:
+    """A node fails during `flip restart`, and its VIPs expire up to 10 s later.
+
+    :param period: for which the host has kept a VIP without a daemon.
+    """
+    commands = [fact for fact in period[0].facts if fact.verb is Verb.RUNS and fact.host == host]
+    is_restarting = any(command.target.endswith("restart") for command in commands)
+    return is_restarting and duration(period) <= bounds.KERNEL_EXPIRY + bounds.RESTART_GRACE
 
 
 EXCUSES = {

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from tests.chaos import bounds
 from tests.chaos.clusters import FENCED_LEASE, Kind, Resource
-from tests.chaos.excuses import find_excuse
+from tests.chaos.excuses import failure_during_restart, find_excuse
 from tests.chaos.expectations import (
     deadline,
     is_alone,
@@ -94,8 +94,9 @@ def expires_without_daemon(timeline: Timeline, resource: Resource) -> Iterator[B
     def is_down(state: State, host: str) -> bool:
         return state.has(host, Verb.DOWN)
 
-    for at, host in _kept(timeline, resource, is_down, bounds.KERNEL_EXPIRY):
-        yield Breach(at, "not expired", resource, f"on {host}")
+    for period, host in _kept(timeline, resource, is_down, bounds.KERNEL_EXPIRY):
+        excuse = "failure during restart" if failure_during_restart(period, host) else ""
+        yield Breach(period[0].begin, "not expired", resource, f"on {host}", excuse)
 
 
 def acquired_only_by_the_primary(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
@@ -109,8 +110,8 @@ def released_by_a_standby(timeline: Timeline, resource: Resource) -> Iterator[Br
     def is_demoted(state: State, host: str) -> bool:
         return state.has(host, Verb.STANDBY) and not state.has(host, Verb.DOWN)
 
-    for at, host in _kept(timeline, resource, is_demoted, bounds.DEMOTION):
-        yield Breach(at, "not the primary", resource, f"kept by {host}")
+    for period, host in _kept(timeline, resource, is_demoted, bounds.DEMOTION):
+        yield Breach(period[0].begin, "not the primary", resource, f"kept by {host}")
 
 
 def no_needless_reset(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
@@ -151,7 +152,7 @@ def _acquisitions(timeline: Timeline, resource: Resource) -> Iterator[tuple[floa
 
 def _kept(
     timeline: Timeline, resource: Resource, must_lose: Callable[[State, str], bool], limit: float
-) -> Iterator[tuple[float, str]]:
+) -> Iterator[tuple[Timeline, str]]:
     """Yield when and where a resource stayed beyond a limit on a host that must lose it."""
 
     def keeps(host: str, state: State) -> bool:
@@ -160,7 +161,7 @@ def _kept(
     for host in {host for _, host in _acquisitions(timeline, resource)}:
         for period in periods(timeline, partial(keeps, host)):
             if duration(period) > limit + bounds.ALLOWANCE:
-                yield period[0].begin, host
+                yield period, host
 
 
 def _needs_reset(last_lease: Timeline, host: str, resource: Resource) -> bool:

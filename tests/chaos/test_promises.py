@@ -60,6 +60,11 @@ class OrdinaryTests(TimelineCase):
         self.expect({10: "+a down", 12: B_SERVES, 16: A_RELEASES})
         self.expect({10: "+a down", 12: B_SERVES, 17: A_RELEASES}, "not expired")
 
+    def test_vip_may_expire_later_after_a_failure_during_flip_restart(self):
+        failure = {9: "+a runs 1-restart", 10: "+a down", 12: B_SERVES}
+        self.expect({**failure, 24: A_RELEASES}, "failure during restart")
+        self.expect({**failure, 25: A_RELEASES}, "not expired")
+
     def test_node_that_is_cut_off_acquires_nothing(self):
         self.expect({10: "+a cut b, +c cut b", 17: B_SERVES})
         self.expect({10: "+a cut b, +c cut b", 18: B_SERVES}, "acquired without quorum")
@@ -149,6 +154,11 @@ class FencedTests(TimelineCase):
         self.expect_at_reset({**change, 10: "+b started, +c started"}, "voters restarted")
         self.expect_at_reset({**change, 2: "+b started", 10: "+c started"}, "needless reset")
         self.expect_at_reset({5: "+a stopping R", 10: "+b started, +c started"}, "needless reset")
+
+    def test_one_restart_is_enough_if_that_change_leaves_two_voters(self):
+        restart = {5: "+b changed R, +a stopping R", 10: "+c started"}
+        self.expect_at_reset({**restart, 4: "+bc voters"}, "voters restarted")
+        self.expect_at_reset({**restart, 8: "+bc voters"}, "needless reset")
 
     def test_reset_is_excused_if_an_old_node_makes_a_second_change(self):
         change = {4: "+b old, +b changed R, +b runs 1-apply", 5: "+a stopping R"}
