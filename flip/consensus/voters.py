@@ -42,14 +42,17 @@ def blockers(
         if former.voters == system.voters:
             continue
         path = "cluster", "system", name, "voters"
-        missing = [
-            id for id in former.voters if id != before.id and not follows(id, before, roster)
-        ]
-        if len(former.voters) - len(missing) < majority(len(former.voters)):
-            message = f"a majority of the current voters must be up ({', '.join(missing)} missing)"
-            yield ValidationIssue(path, message)
+        peers = [id for id in former.voters if id != before.id]
+        spare = len(former.voters) - majority(len(former.voters))
+        missing = [id for id in peers if not _is_up(id, roster)]
+        behind = [id for id in peers if not follows(id, before, roster)]
         # `kept` is how long a voter honours a grant: the lease, plus an allowance for clock drift.
         wait = since + kept(max(system.lease, former.lease)) - now
+        if len(missing) > spare:
+            message = f"a majority of the current voters must be up ({', '.join(missing)} missing)"
+            yield ValidationIssue(path, message)
+        elif len(behind) > spare:
+            wait = math.inf
         if wait > 0:
             when = "once all nodes run the last change" if wait == math.inf else f"in {wait:.0f} s"
             yield ValidationIssue(
@@ -89,6 +92,10 @@ def _ends_grants(former: System, system: System | None) -> bool:
         return True
     lost_slots = exclusive_slots({former.name: former}) - exclusive_slots({system.name: system})
     return bool(lost_slots)
+
+
+def _is_up(id: str, roster: Roster) -> bool:
+    return id in roster and roster.present(id) and roster[id].record is not None
 
 
 def follows(id: str, config: Config, roster: Roster) -> bool:

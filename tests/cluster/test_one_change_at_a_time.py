@@ -20,7 +20,7 @@ from hamcrest import (
 
 from flip.config.changes.server_references import restricted
 from flip.control.postponement import Postponement
-from flip.errors import StopInProgress
+from flip.errors import LeasesPending, StopInProgress
 from flip.simulation.machine import HOOK_TIME
 from tests.cluster.case import ONE, TWO, system
 from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, FenceTestCase
@@ -133,6 +133,13 @@ class WaitingTests(StoppingCase):
     def test_change_of_voters_also_waits_for_the_leases_after_the_stop(self):
         self.begin_stop(regroup)
         self.expect_wait_and_commit(drop_voter)
+
+    def test_running_voters_that_lack_the_last_revision_do_not_end_the_wait(self):
+        self.start()
+        self.owner.cannot_switch = True
+        self.world[ARBITER].cannot_switch = True
+        self.commit(add_data)
+        assert_that(self.attempt(drop_voter, force=True), instance_of(LeasesPending))
 
     def test_rename_waits_for_a_removed_owner(self):
         self.begin_stop(remove(OWNER), voters=[OWNER, HEIR, ARBITER])
