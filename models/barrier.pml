@@ -54,7 +54,7 @@ byte promise[VOTERS] = LEASE;
 byte promising = ALL;   /* those whose promise has not ended */
 byte lease = LEASE;     /* ticks until the owner is reset */
 
-byte v, answers;        /* 0 between steps */
+byte v, answers, needed; /* 0 between steps */
 
 #define list_of(v)    (has(behind, v) -> earlier : voters)
 #define willing       (allowing | outgoing)
@@ -88,7 +88,7 @@ byte v, answers;        /* 0 between steps */
 #define needs_barrier (moved || ends_claim)
 #endif
 
-/* The barrier does not remember a shorter list; only E15 keeps a change from replacing that. */
+/* Nodes that lag may go on using a shorter list; only E15 keeps a change from replacing that. */
 #if defined(NO_E15) && !defined(REPLACE_SHORTER)
 #define may_replace   (!shorter)
 #else
@@ -96,6 +96,7 @@ byte v, answers;        /* 0 between steps */
 #endif
 
 inline change() {
+	needed = quorum;
 	earlier = voters;
 	ends_claim = fenced && !moved;
 	if
@@ -116,6 +117,8 @@ inline change() {
 	:: !old && needs_barrier -> old = earlier; unaware = members; wait = LEASE
 	:: else
 	fi;
+	wait = (quorum != needed -> LEASE : wait);
+	needed = 0;
 	behind = (ends_claim || moved || voters != earlier -> members : 0);
 	settling = (renamed || stopping -> 0 : LEASE)   /* 0 if no change can follow */
 }

@@ -29,6 +29,7 @@ class BarrierWatch:
 
     A voter that is no longer a member is not counted. For a prolonged barrier, neither is one that
     is confirmed down. The time then starts again, because that voter's last promise still binds.
+    So it does when a different number of voters can prolong the lease.
 
     :param poll: asks nodes for their state.
     """
@@ -42,8 +43,8 @@ class BarrierWatch:
         self._acceptor_set = acceptor_set
         self._now = now
         self._poll = poll
-        # By barrier and its `_voters`: since when the old leases cannot be renewed.
-        self._unrenewable: dict[tuple[Barrier, frozenset[str]], float] = {}
+        # By barrier, its `_voters` and their quorum: since when the old leases cannot be renewed.
+        self._unrenewable: dict[tuple[Barrier, frozenset[str], int], float] = {}
 
     def expired(self, revision: Revision) -> list[Barrier]:
         """Return the barriers whose old leases have all run out.
@@ -55,7 +56,7 @@ class BarrierWatch:
         self._unrenewable = {}
         expired = []
         for barrier in revision.fences:
-            key = barrier, self._voters(barrier, revision)
+            key = barrier, self._voters(barrier, revision), _smallest_quorum(barrier, revision)
             if key in earlier or not self._renewable(barrier, revision):
                 since = earlier.get(key, now)
                 self._unrenewable[key] = since
@@ -119,6 +120,8 @@ def _has_cleared(answer: ConsensusResponse | None, barrier: Barrier) -> bool:
 def _smallest_quorum(barrier: Barrier, revision: Revision) -> int:
     """Return how few voters can prolong an old lease; its holder may follow a shorter list now."""
     count = len(barrier.voters)
+    if not barrier.prolonged:
+        return majority(count)
     system = layout(revision.cluster_settings()).systems.get(barrier.system)
     if system is not None and system.exclusive:
         count = min(count, len(system.voters))

@@ -28,6 +28,12 @@ def with_members(*members):
     return system(**FENCED | {"data": [{"id": "web", "members": list(members)}]})
 
 
+def with_voters(voters, **settings):
+    file = system(**FENCED | {"voters": voters} | settings)
+    file["servers"]["flip3"] = {"ip": "10.9.9.9", "port": 2200}
+    return file | {"quorum": 3}
+
+
 def renamed(file):
     file = copy.deepcopy(file)
     systems = file["cluster"]["system"]
@@ -134,17 +140,24 @@ class SlowStopTests(FenceTestCase):
         self.change(renamed(unfenced))
 
     def test_barrier_outlasts_renewals_by_a_smaller_list_of_voters(self):
-        def with_voters(voters, **settings):
-            file = system(**FENCED | {"voters": voters} | settings)
-            file["servers"]["flip3"] = {"ip": "10.9.9.9", "port": 2200}
-            return file | {"quorum": 3}
-
         remaining = [OWNER, HEIR, "flip2"]
         self.start_with_slow_stop(with_voters([*remaining, "flip3"]))
         self.change(with_voters(remaining, data=[{"id": "web", "members": [ONE]}]))
         self.restart(self.world["flip2"], "restart")
         self.world.run(25)
         self.inject(f"cut {OWNER}/flip1,flip2,flip3@T")
+        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        assert_that(self.resets.machines, equal_to([OWNER]))
+
+    def test_barrier_outlasts_the_last_renewal_by_a_list_that_has_grown_again(self):
+        voters = [OWNER, HEIR, "flip2", "flip3"]
+        moved = {"data": [{"id": "web", "members": [ONE]}], "order": [HEIR, OWNER]}
+        self.start_with_slow_stop(with_voters(voters))
+        self.change(with_voters(voters[:3], **moved))
+        self.restart(self.world["flip2"], "restart")
+        self.world.run(16)
+        self.change(with_voters(voters, **moved))
+        self.owner.kill()
         self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))
 
