@@ -6,8 +6,12 @@ import math
 import shlex
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
+from flip.consensus.stopping import obstructing
+from flip.log import few
 from flip.monitoring import address_status, lease_status, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.reconciler import slow_releases
@@ -45,7 +49,7 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
         # These peers run a release that is too old for the active settings.
         for id, message in outdated(node.membership.roster, node.consensus.shared):
             yield Alarm(AlarmCode.NODE_OUTDATED, message, id)
-    # Only the first of these three is raised.
+    # Only the first of these is raised.
     if node.consensus is not None and node.consensus.alarm is not None:
         yield node.consensus.alarm
     elif (refused := node.membership.refusals.alarm) is not None:
@@ -53,6 +57,18 @@ def _configuration(node: NodeParts) -> Iterator[Alarm]:
     elif node.config.joining:
         message = "join incomplete: this node has not yet received the cluster configuration"
         yield Alarm(AlarmCode.JOIN_INCOMPLETE, message)
+    elif stopping := _stops_before_join(node):
+        message = f"this node becomes a lease voter, so it joins after the stop of {few(stopping)}"
+        yield Alarm(AlarmCode.JOIN_POSTPONED, message)
+
+
+def _stops_before_join(node: NodeParts) -> list[str]:
+    """Return the fenced systems whose stop keeps this node from becoming a member (E15)."""
+    revision = None if node.consensus is None else node.consensus.revision
+    if revision is None or node.config.id in revision.members:
+        return []
+    joined = replace(revision, members=revision.members | {node.config.id: ""})
+    return [barrier.system for barrier in obstructing(revision, joined, frozenset())]
 
 
 def _eligibility(node: NodeParts) -> Iterator[Alarm]:

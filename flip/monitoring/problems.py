@@ -53,6 +53,7 @@ IGNORED_BY_PEERS = (
     AlarmCode.NODE_REJECTED,
     AlarmCode.KEY_REVOKED,
     AlarmCode.SERVER_ADDRESS_MISSING,
+    AlarmCode.JOIN_POSTPONED,
 )
 # The alarms that lead those of their severity, in order. A node without gossip or quorum cannot
 # tell what its peers serve, so those causes come before the outages.
@@ -465,6 +466,7 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     if absent := status.get("absent"):
         text = f"configured but absent: {few(absent, NAMED)}"
         remedy = f"Start flip on {few(absent, NAMED)}, or update 'servers'"
+        remedy += ". If flip is running there, its 'flip health' says why it has not joined"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(absent), action=remedy)
     yield from _contact_problems(status, missing)
 

@@ -228,7 +228,7 @@ class ConfigCommands:
         in_thread = self._reloader.in_thread
         wanted = await in_thread(with_file, current, encode(current), file)
         barriers = await in_thread(stopping.obstructing, current, wanted, {*roster.confirmed})
-        return explain_wait(barriers, roster) if barriers else None
+        return explain_wait(barriers, roster, self._reloader.loaded.config) if barriers else None
 
     def predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""

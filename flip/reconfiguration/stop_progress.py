@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import math
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import partial
 
+from flip.config import Config
 from flip.consensus.revision import Barrier
 from flip.errors import StopInProgress
 from flip.exclusive.lease import kept
 from flip.log import few
+from flip.membership.member import Member
 from flip.membership.roster import Roster
 from flip.wire.claims import Phase
 from flip.wire.impairments import reported
@@ -20,20 +22,21 @@ LEASE_WAITS = 3
 SLACK = 10.0  # seconds for the nodes to notice that a lease has ended, and to commit that
 
 
-def explain_wait(barriers: Iterable[Barrier], roster: Roster) -> StopInProgress:
+def explain_wait(barriers: Iterable[Barrier], roster: Roster, config: Config) -> StopInProgress:
     """Return the error for a change that must wait for barriers; a failed stop comes first."""
-    errors = (_explain(barrier, roster) for barrier in barriers)
+    errors = (_explain(barrier, roster, config) for barrier in barriers)
     # An error without patience ends the wait. Otherwise the longest wait is the one that counts.
     return max(errors, key=lambda error: (error.patience == 0, error.patience))
 
 
-def _explain(barrier: Barrier, roster: Roster) -> StopInProgress:
+def _explain(barrier: Barrier, roster: Roster, config: Config) -> StopInProgress:
     name = barrier.system
     lease_patience = LEASE_WAITS * kept(barrier.lease) + SLACK
     error = partial(StopInProgress, lease_patience=lease_patience)
     present = [id for id in barrier.owners if id in roster and roster.present(id)]
-    stopping = [id for id in present if _unfinished(roster, id, name)]
-    if failing := [id for id in stopping if _has_failed(roster, id, name)]:
+    claims = {id: _ended_claims(roster[id], name, config) for id in present}
+    stopping = [id for id in present if claims[id]]
+    if failing := [id for id in stopping if _has_failed(roster[id], name, claims[id])]:
         details = (
             f"The stop of {name} has failed or timed out; see 'flip status' on {few(failing)}."
             " Repair the service, its down hook or its timeout, and run 'flip retry' there; or"
@@ -48,16 +51,24 @@ def _explain(barrier: Barrier, roster: Roster) -> StopInProgress:
     return error(details, f"the old lease of {name} to end", patience=lease_patience)
 
 
-def _unfinished(roster: Roster, id: str, system: str) -> list[tuple[str, str]]:
-    """Return the data points of a system that a node is starting, stopping or cleaning up."""
-    phases = (roster[id].claims or {}).get(system, {})
-    return [(system, datum) for datum, phase in phases.items() if phase is not Phase.HELD]
+def _ended_claims(member: Member, name: str, config: Config) -> dict[str, Phase]:
+    """Return the claims in a system that a member is giving up because of a change."""
+    system = config.systems.get(name)
+    allowed: set[str] = set()
+    if system is not None and system.fence is not None and member.id in config.servers_of(name):
+        allowed = set(system.data) - system.fenced
+    phases = (member.claims or {}).get(name, {})
+    return {
+        datum: phase
+        for datum, phase in phases.items()
+        if phase is not Phase.HELD and datum not in allowed
+    }
 
 
-def _has_failed(roster: Roster, id: str, system: str) -> bool:
-    impairments = reported(roster[id].record, points=_unfinished(roster, id, system))
+def _has_failed(member: Member, name: str, claims: Mapping[str, Phase]) -> bool:
+    impairments = reported(member.record, points=[(name, datum) for datum in claims])
     # After a restart, a node does not name a failing data point that is no longer configured.
-    is_cleaning_up = Phase.UNSURE in (roster[id].claims or {})[system].values()
+    is_cleaning_up = Phase.UNSURE in claims.values()
     return bool(impairments.defects.failing) or (is_cleaning_up and impairments.failed_program)
 
 

@@ -27,7 +27,10 @@ from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
 from flip.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.errors import CannotAgree
+from flip.monitoring.problems import find_problems
+from flip.monitoring.status import status
 from flip.simulation import daemon
+from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, confirm, holdings, is_converged, larger
 from tests.cluster.consensus_case import ConsensusCase
@@ -228,6 +231,25 @@ class MemberTests(ConsensusCase):
         world["n2"].start()
         world.run(15)
         assert_that([len(data) for data in holdings(world).values()], contains_inanyorder(3, 3, 2))
+
+    def test_new_voter_says_that_it_waits_for_a_fenced_stop_and_then_joins(self) -> None:
+        def fenced(servers, data):
+            file = larger(servers, data)
+            file["cluster"]["system"]["ip"] |= {"exclusive": True, "fence": "watchdog"}
+            file["cluster"]["system"]["ip"] |= {"type": "failover", "hook_timeout": 60_000}
+            return file
+
+        world, _ = self.growing()
+        self.expect_committed_everywhere(world, self.apply(world, "n0", fenced(3, 2)))
+        world.run(20)
+        world["n0"].hook_time = Uniform(30, 30)
+        self.expect_committed(world, self.apply(world, "n0", fenced(4, 1)))
+        world["n3"].file = fenced(4, 1)
+        world["n3"].start()
+        world.run(25)
+        codes = [problem.code for problem in find_problems(status(world["n3"].node.parts))]
+        assert_that(codes, equal_to(["join-postponed"]))
+        world.run_until(lambda: "n3" in self.consensus(world, "n0").revision.members, 40)
 
     def test_unknown_server_is_rejected_and_joins_once_added(self) -> None:
         """The server needs no restart."""

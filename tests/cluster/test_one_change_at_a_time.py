@@ -21,6 +21,7 @@ from hamcrest import (
 from flip.config.changes.server_references import restricted
 from flip.control.postponement import Postponement
 from flip.errors import LeasesPending, StopInProgress
+from flip.simulation.distributions import Uniform
 from flip.simulation.machine import HOOK_TIME
 from tests.cluster.case import ONE, TWO, system
 from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, FenceTestCase
@@ -158,6 +159,15 @@ class WaitingTests(StoppingCase):
         self.begin_stop(drop_fence)
         warning = contains_exactly(contains_string(f"{OWNER} to stop"))
         assert_that(self.attempt(rename, dry=True), has_entries(doubts=warning, refusals=empty()))
+
+    def test_node_that_starts_a_different_data_point_is_not_awaited(self):
+        self.begin_stop(
+            lambda file: settings(file).update(data=[ONE]), data=[ONE, TWO], hook_concurrency=2
+        )
+        self.heir.hook_time = Uniform(STOP, STOP)
+        self.inject(f"drain {OWNER}@T")
+        self.world.run_until(self.heir.node.parts.reconciler.claims, FAILOVER)
+        assert_that(self.attempt(add_data), has_properties(awaited=f"{OWNER} to stop ip"))
 
     def test_reload_waits(self):
         self.begin_stop(unlist_owner)
