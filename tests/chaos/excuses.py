@@ -6,6 +6,8 @@ the page states it, so that the report can show how often each exception was nee
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 from tests.chaos import bounds
 from tests.chaos.clusters import Resource
 from tests.chaos.expectations import is_alone, is_owed, reaches_voters, running
@@ -43,10 +45,15 @@ def voters_restarted(history: Timeline, resource: Resource) -> bool:
 
 
 def second_change_through_old_node(history: Timeline, resource: Resource) -> bool:
-    """A second change overtakes a slow stop, through a node of an earlier version."""
-    for state, fact in beginnings(history, Verb.RUNS):
-        is_old_change = fact.target.endswith("apply") and state.has(fact.host, Verb.OLD)
-        if is_old_change and _change_is_stopping(state, resource):
+    """A second change overtakes a slow stop, and an earlier version has made it or the first."""
+    applies = [
+        (state, fact)
+        for state, fact in beginnings(history, Verb.RUNS)
+        if fact.target.endswith("apply")
+    ]
+    for (earlier, first), (state, second) in pairwise(applies):
+        has_old_proposer = earlier.has(first.host, Verb.OLD) or state.has(second.host, Verb.OLD)
+        if has_old_proposer and _change_is_stopping(state, resource):
             return True
     return False
 

@@ -160,10 +160,13 @@ class FencedTests(TimelineCase):
         self.expect_at_reset({**restart, 4: "+bc voters"}, "voters restarted")
         self.expect_at_reset({**restart, 8: "+bc voters"}, "needless reset")
 
-    def test_reset_is_excused_if_an_old_node_makes_a_second_change(self):
+    def test_reset_is_excused_if_an_old_node_makes_one_of_two_changes(self):
         change = {4: "+b old, +b changed R, +b runs 1-apply", 5: "+a stopping R"}
         self.expect_at_reset({**change, 10: "+b runs 2-apply"}, "second change through old node")
-        self.expect_at_reset({**change, 10: "+c runs 2-apply"}, "needless reset")
+        self.expect_at_reset({**change, 10: "+c runs 2-apply"}, "second change through old node")
+        self.expect_at_reset(change, "needless reset")
+        by_new_nodes = {4: "+b old, +c changed R, +c runs 1-apply", 10: "+c runs 2-apply"}
+        self.expect_at_reset(change | by_new_nodes, "needless reset")
 
     def test_host_that_holds_nothing_is_never_reset(self):
         self.expect({27: "+c down, +c unguarded", 30: "+c reset"}, "needless reset")
