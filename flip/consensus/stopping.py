@@ -29,7 +29,7 @@ def obstructing(now: Revision, wanted: Revision, lost: Set[str]) -> list[Barrier
         return []
     before = layout(now.cluster_settings()).systems
     after = layout(wanted.cluster_settings()).systems
-    unlisted = now.wanted.keys() - wanted.wanted.keys()
+    unlisted = (now.wanted.keys() - wanted.wanted.keys()) & now.members.keys()
     departed = now.members.keys() - wanted.members.keys()
     removed = (unlisted | departed) - lost
 

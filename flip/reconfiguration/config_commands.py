@@ -224,11 +224,14 @@ class ConfigCommands:
         """Return why a file has to wait for the stop of a fenced resource (E15), if it has to."""
         if not current.fences or self.consensus.majority_lost:
             return None
-        roster = self._node.parts.membership.roster
+        membership = self._node.parts.membership
+        confirmed_down = {*membership.roster.confirmed}
         in_thread = self._reloader.in_thread
         wanted = await in_thread(with_file, current, encode(current), file)
-        barriers = await in_thread(stopping.obstructing, current, wanted, {*roster.confirmed})
-        return explain_wait(barriers, roster, self._reloader.loaded.config) if barriers else None
+        barriers = await in_thread(stopping.obstructing, current, wanted, confirmed_down)
+        if not barriers:
+            return None
+        return explain_wait(barriers, membership, self._reloader.loaded.config)
 
     def predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""

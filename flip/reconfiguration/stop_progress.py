@@ -13,7 +13,7 @@ from flip.errors import StopInProgress
 from flip.exclusive.lease import kept
 from flip.log import few
 from flip.membership.member import Member
-from flip.membership.roster import Roster
+from flip.membership.service import Membership
 from flip.wire.claims import Phase
 from flip.wire.impairments import reported
 
@@ -22,18 +22,21 @@ LEASE_WAITS = 3
 SLACK = 10.0  # seconds for the nodes to notice that a lease has ended, and to commit that
 
 
-def explain_wait(barriers: Iterable[Barrier], roster: Roster, config: Config) -> StopInProgress:
+def explain_wait(
+    barriers: Iterable[Barrier], membership: Membership, config: Config
+) -> StopInProgress:
     """Return the error for a change that must wait for barriers; a failed stop comes first."""
-    errors = (_explain(barrier, roster, config) for barrier in barriers)
+    errors = (_explain(barrier, membership, config) for barrier in barriers)
     # An error without patience ends the wait. Otherwise the longest wait is the one that counts.
     return max(errors, key=lambda error: (error.patience == 0, error.patience))
 
 
-def _explain(barrier: Barrier, roster: Roster, config: Config) -> StopInProgress:
+def _explain(barrier: Barrier, membership: Membership, config: Config) -> StopInProgress:
     name = barrier.system
     lease_patience = LEASE_WAITS * kept(barrier.lease) + SLACK
     error = partial(StopInProgress, lease_patience=lease_patience)
-    present = [id for id in barrier.owners if id in roster and roster.present(id)]
+    roster = membership.roster
+    present = [id for id in barrier.owners if id in roster and not _is_silent(id, membership)]
     claims = {id: _ended_claims(roster[id], name, config) for id in present}
     stopping = [id for id in present if claims[id]]
     if failing := [id for id in stopping if _has_failed(roster[id], name, claims[id])]:
@@ -47,8 +50,13 @@ def _explain(barrier: Barrier, roster: Roster, config: Config) -> StopInProgress
         details = f"Repeat this command once {name} has stopped on {few(stopping)}."
         return error(details, f"{few(stopping)} to stop {name}", patience=math.inf)
     details = f"Too few voters have reported the end of the old lease of {name}."
-    details += f" {_advice_on_voters(barrier, roster)}"
+    details += f" {_advice_on_voters(barrier, membership)}"
     return error(details, f"the old lease of {name} to end", patience=lease_patience)
+
+
+def _is_silent(id: str, membership: Membership) -> bool:
+    """Return whether a member is absent or unreachable; without quorum, none is voted down."""
+    return id in membership.roster.absent or membership.quorum_tracker.reachable.get(id) is False
 
 
 def _ended_claims(member: Member, name: str, config: Config) -> dict[str, Phase]:
@@ -72,8 +80,10 @@ def _has_failed(member: Member, name: str, claims: Mapping[str, Phase]) -> bool:
     return bool(impairments.defects.failing) or (is_cleaning_up and impairments.failed_program)
 
 
-def _advice_on_voters(barrier: Barrier, roster: Roster) -> str:
-    absent = [id for id in barrier.voters if id in roster.absent - roster.confirmed]
+def _advice_on_voters(barrier: Barrier, membership: Membership) -> str:
+    roster = membership.roster
+    counted = [id for id in barrier.voters if id in roster and id not in roster.confirmed]
+    absent = [id for id in counted if _is_silent(id, membership)]
     if not absent:
         return (
             "Run 'flip health' on each node, make sure that the nodes reach each other over TCP,"

@@ -241,8 +241,11 @@ class UnaffectedTests(StoppingCase):
         self.begin_stop(rename)
         self.inject(f"kill {OWNER},{ARBITER}@T")
         self.world.run(8)
+        assert_that(self.attempt(regroup), has_properties(patience=less_than(math.inf)))
         self.heir.node.parts.membership.confirm_down([OWNER, ARBITER])
-        self.commit(remove(OWNER), remove(ARBITER), regroup, lambda file: file.pop("quorum", None))
+        self.commit(remove(OWNER), regroup, lambda file: file.pop("quorum", None))
+        self.world.run(1)
+        self.commit(remove(ARBITER))
         self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
 
     def test_confirmation_ends_the_wait_for_lost_voters(self):
