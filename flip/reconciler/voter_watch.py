@@ -1,7 +1,7 @@
 """Makes a node that the lease voters do not answer give way to a peer that they do answer.
 
-Lease messages take no detour, so such a node can keep its quorum, and with it an assignment that
-it cannot serve. For each list of voters:
+Lease messages take no detour, but probes do. Such a node is thus not voted down, and keeps an
+assignment that it cannot serve. For each list of voters:
 
 1. A node that has reason to doubt them starts a *survey*, a poll that lasts until a majority
    answers.
@@ -208,7 +208,8 @@ class VoterWatch:
     def _doubts(self, voters: Voters, systems: Sequence[System]) -> bool:
         """Return whether probes, lease requests or a peer's lack call for a survey."""
         is_cut = self._membership.quorum_tracker.is_cut
-        if self._membership.ready and not _most(voters, lambda id: not is_cut(id)):
+        is_in_cluster = self._membership.ready or any(map(self._current_rivals, systems))
+        if is_in_cluster and not _most(voters, lambda id: not is_cut(id)):
             return True
         return any(
             self._leases.is_unanswered(system.name)
@@ -236,10 +237,21 @@ class VoterWatch:
         )
         return [record for record in records if record and record.status == Status.ACTIVE]
 
+    def _current_rivals(self, system: System) -> list[Record]:
+        """Return the `_possible_owners` whose records are up to date.
+
+        Without quorum, a node knows that only of the peers that still answer its probes.
+        """
+        records = self._possible_owners(system)
+        if self._membership.ready:
+            return records
+        reachable = self._membership.quorum_tracker.reachable
+        return [record for record in records if reachable.get(record.member)]
+
     def _could_peer_do_better(self, system: System) -> bool:
-        if not (self._membership.ready and _most(system.voters, self._can_grant)):
+        if not _most(system.voters, self._can_grant):
             return False
-        peers = self._possible_owners(system)
+        peers = self._current_rivals(system)
         return not all(lacks_voters(record, system.voters) for record in peers)
 
     def _consider_giving_way(self, system: System) -> None:

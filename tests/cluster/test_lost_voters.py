@@ -1,4 +1,4 @@
-"""A node that keeps its quorum, but gets no answers from a majority of the lease voters."""
+"""A node that stays in the cluster, but gets no answers from a majority of the lease voters."""
 
 from hamcrest import (
     assert_that,
@@ -92,6 +92,23 @@ class GivingWayTests(LostVotersCase):
         self.expect_no_hooks("n1", self.world.now, 30)
         self.world.heal()
         self.await_owner("n0", 3)
+
+    def test_owner_without_quorum_gives_way_if_a_neighbour_keeps_it_in_the_cluster(self):
+        self.start()
+        self.world.cut_all()
+        self.world.run_until(lambda: not self.node("n0").parts.membership.has_quorum, 10)
+        self.world.heal()
+        self.world.cut(["n0"], ["n2", *FAR])
+        self.await_owner("n1", 2 * FAILOVER)
+        assert_that(self.events("n0", "unfit"), not_(empty()))
+
+    def test_next_owner_without_quorum_gives_way_too(self):
+        self.start()
+        self.world.cut_all()
+        self.world.run_until(lambda: not self.node("n1").parts.membership.has_quorum, 10)
+        self.world.heal()
+        self.world.cut(["n1"], ["n2", *FAR])
+        self.world.run_until(lambda: self.events("n1", "unfit"), 2 * FAILOVER)
 
     def test_shorter_cut_moves_nothing(self):
         self.start(lease=8000)
