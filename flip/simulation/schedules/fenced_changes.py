@@ -223,7 +223,7 @@ class _Script:
     def change(self) -> None:
         """Add a further change, which leaves at least two voters."""
         edits = [*MOVES, *MOVES, "unlist"]
-        # Once the slow stop has been measured, flip refuses for good to remove the fence.
+        # Once the slow stop has been measured, flip permanently refuses to remove the fence.
         is_early = len(self.faults) == 1 and self.now < SETTLED + LEASE
         if is_early or "fence" not in _system(self._file):
             edits.append("fence")
