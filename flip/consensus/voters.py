@@ -49,7 +49,11 @@ def blockers(
         # `kept` is how long a voter honours a grant: the lease, plus an allowance for clock drift.
         wait = since + kept(max(system.lease, former.lease)) - now
         if len(missing) > spare:
-            message = f"a majority of the current voters must be up ({', '.join(missing)} missing)"
+            message = (
+                f"a majority of the current voters must be up ({', '.join(missing)} missing)."
+                " Start them. If they are permanently lost, replace their hosts; or confirm them"
+                " down, and in one 'flip apply' remove them and rename the system"
+            )
             yield ValidationIssue(path, message)
         elif len(behind) > spare:
             wait = math.inf

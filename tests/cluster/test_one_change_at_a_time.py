@@ -29,6 +29,7 @@ from tests.laws import changes
 
 ARBITER = "flip2"
 STOP = 50  # seconds
+UNFENCED = {key: FENCED[key] for key in ("exclusive", "type", "data", "order")}
 
 
 def systems(file):
@@ -280,3 +281,43 @@ class UnaffectedTests(StoppingCase):
         self.commit(rename)
         self.commit(regroup)
         assert_that(self.revision.file, equal_to(self.file))
+
+
+class MostVotersLostTests(StoppingCase):
+    """The manual's recovery when most servers remain, so that no reconfiguration is forced."""
+
+    SETTINGS = FENCED
+
+    def setUp(self):
+        super().setUp()
+        file = system(**self.SETTINGS, voters=[OWNER, HEIR, ARBITER])
+        file["servers"] |= {f"flip{n}": {"ip": f"10.9.9.{n}", "port": 2200} for n in (3, 4)}
+        del file["quorum"]
+        self.start(file)
+        self.owner.reboot()
+        self.world[ARBITER].reboot()
+        self.world.run(FAILOVER)
+        self.heir.node.parts.membership.confirm_down([OWNER, ARBITER])
+
+    def test_refusal_names_the_recovery(self):
+        refusal = str(self.attempt(remove(OWNER)))
+        assert_that(refusal, contains_string("replace their hosts"))
+        assert_that(refusal, contains_string("rename the system"))
+
+    def test_one_new_host_restores_the_service(self):
+        self.world[ARBITER].lose_disk()
+        self.world[ARBITER].start(self.world.configuration_of(ARBITER))
+        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+        self.world.run(FAILOVER)
+        self.commit(remove(OWNER))
+
+    def test_renamed_system_can_have_new_voters(self):
+        def replace_voters(file):
+            settings(file)["voters"] = [HEIR, "flip3", "flip4"]
+
+        self.commit(rename, replace_voters, remove(OWNER), remove(ARBITER))
+        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+
+
+class MostVotersLostWithoutFenceTests(MostVotersLostTests):
+    SETTINGS = UNFENCED
