@@ -30,6 +30,15 @@ def print_wait(command: str, text: str) -> None:
     print(f"flip {command}: {escape_line(text)}", file=sys.stderr, flush=True)
 
 
+def print_interruption(command: str) -> None:
+    """Print what Ctrl-C means for a change that the node may have postponed."""
+    print(
+        f"flip {command}: interrupted. A change that was still waiting is abandoned;"
+        " 'flip config --history' shows what is committed.",
+        file=sys.stderr,
+    )
+
+
 def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) -> Progress:
     """Print the progress until it ends, and return the last one; the caller prints a failure.
 

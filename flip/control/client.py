@@ -85,12 +85,17 @@ def _exchange(
 
 
 def _read_lines(connection: socket.socket, deadline: float) -> list[bytearray]:
-    """Return at least one line; the last is incomplete or empty if the node closes early."""
+    """Return at least one line; the last is incomplete if the node closes early."""
     received = bytearray()
     while not received.endswith(b"\n") and len(received) < MAX_ANSWER:
         # The timeout stays above 0, which would make the socket non-blocking instead.
         connection.settimeout(max(deadline - time.monotonic(), 0.001))
         chunk = connection.recv(65536)
+        if not chunk and not received:
+            raise ConnectionError(
+                "the node closed the connection without a response; it may have exited or"
+                " restarted. Check its log."
+            )
         if not chunk:
             break
         received += chunk

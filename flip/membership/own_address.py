@@ -50,13 +50,14 @@ class OwnAddress:
         """Return whether this node must stay out of the cluster until the address appears."""
         return self._is_starting() and not self.is_present()
 
-    @property
-    def alarm(self) -> Alarm | None:
-        """The alarm while the address is awaited."""
-        if not self.is_awaited():
+    def alarm(self, *, has_quorum: bool) -> Alarm | None:
+        """Return the alarm while the address is awaited, or its loss explains a lack of quorum."""
+        if has_quorum or self.is_present():
             return None
-        message = (
-            f"this host does not have {self._ip}, the address of {self._config.current.id}, so"
-            " this node acquires no resources and contacts no peer"
+        code = AlarmCode.SERVER_ADDRESS_MISSING
+        cause = f"this host does not have {self._ip}, the address of {self._config.current.id}"
+        if self._is_starting():
+            return Alarm(code, f"{cause}, so this node acquires no resources and contacts no peer")
+        return Alarm(
+            code, f"{cause}, so peers cannot reach this node", action="Restore the address"
         )
-        return Alarm(AlarmCode.SERVER_ADDRESS_MISSING, message)

@@ -92,7 +92,8 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _membership(node: NodeParts) -> Iterator[Alarm]:
-    if (missing_address := node.membership.own_address.alarm) is not None:
+    missing_address = node.membership.own_address.alarm(has_quorum=node.membership.has_quorum)
+    if missing_address is not None:
         yield missing_address
     for id in sorted(node.membership.roster.confirmed - {node.config.id}):
         message = f"an operator confirmed that {id} is down; this applies until {id} rejoins"

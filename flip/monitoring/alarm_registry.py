@@ -75,7 +75,9 @@ class AlarmRegistry:
         self._timers = Timers(clock)
         journal.on_event(self._schedule)
 
-    def set(self, code: AlarmCode, message: str | None, subject: str = "") -> None:
+    def set(
+        self, code: AlarmCode, message: str | None, subject: str = "", action: str | None = None
+    ) -> None:
         """Raise or update an alarm, or clear it if `message` is None."""
         before = self._reported.get((code, subject))
         kind = EVENT_KINDS.get(code)
@@ -89,7 +91,7 @@ class AlarmRegistry:
             if kind in ALSO_WHEN_CLEARED:
                 self._note(kind, f"cleared: {alarm.message}", alarm)
         else:
-            alarm = self._reported[code, subject] = Alarm(code, message, subject)
+            alarm = self._reported[code, subject] = Alarm(code, message, subject, action=action)
             inherited = self._inherited.get((code, subject))
             _log_alarm(alarm, is_news=before is None and inherited is None)
             already_recorded = inherited is not None and inherited.message == message

@@ -105,6 +105,11 @@ class ClusterOutlook:
         # The nodes that have quorum. This comes last, because it needs the fields above.
         self._quorate = {id for id in self.running if self._has_quorum(id)}
 
+    @property
+    def non_members(self) -> set[str]:
+        """The servers that are configured, but have not joined."""
+        return self.hosts.keys() - self._config.servers.keys()
+
     def _has_quorum(self, id: str) -> bool:
         """Return whether a node has quorum, and the nodes that it lacks cannot vote it down."""
         config = self._config

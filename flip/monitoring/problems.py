@@ -240,7 +240,16 @@ def _readiness_problems(status: NodeStatus) -> Iterator[Alarm]:
 
 def _is_ignored(status: NodeStatus) -> bool:
     """Return whether the peers ignore this node; a separate alarm already reports that."""
+    if _has_lost_address(status):
+        return False  # it is isolated, and reports the consequences like any isolated node
     return any(alarm["code"] in IGNORED_BY_PEERS for alarm in _active(status))
+
+
+def _has_lost_address(status: NodeStatus) -> bool:
+    """Return whether this node lacks its own address, after it has had contact with a peer."""
+    lacks = any(alarm["code"] == AlarmCode.SERVER_ADDRESS_MISSING for alarm in _active(status))
+    peers = (member for id, member in status["members"].items() if id != status["id"])
+    return lacks and any(peer["last_ack"] is not None for peer in peers)
 
 
 def _repeats(status: NodeStatus, alarm: AlarmFields) -> bool:
@@ -275,7 +284,8 @@ def _no_quorum(status: NodeStatus) -> Alarm:
     needed = status.get("needed", status["quorum"])
     if not missing or reached >= needed:
         text = "no quorum: this node acquires no resources until it has fresh responses from peers"
-        return Alarm(AlarmCode.NO_QUORUM, text)
+        remedy = "If this persists, repair the network, or run 'flip drain' here"
+        return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)
     witness = status.get("witness")
     lacking = few(missing, NAMED)
     if witness is not None and not witness["reached"]:
@@ -284,6 +294,8 @@ def _no_quorum(status: NodeStatus) -> Alarm:
         f"no quorum: {reached} of {total} nodes reachable including this one, {needed}"
         f" required; missing: {lacking}. This node acquires no resources"
     )
+    if _has_lost_address(status):  # the peers probably run, and must not be confirmed down
+        return Alarm(AlarmCode.NO_QUORUM, text, action="Restore this node's address")
     lost = "it is" if len(missing) == 1 else "they are"
     hint = _never_seen(status, missing)
     remedy = (
@@ -410,7 +422,21 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     text = with_shortages(f"{name}: {'; '.join(parts)}", system)
     alarm = Alarm(AlarmCode.UNSERVED, text, name, name)
     action = _unserved_remedy(blocked=list(blocked), hindered=list(held), starting=list(starting))
+    action = action or _unready_remedy(status, name)
     return alarm if action is None else alarm._replace(action=action)
+
+
+def _unready_remedy(status: NodeStatus, system: str) -> str | None:
+    """Return the remedy for peers that keep their assignment, but may lack the quorum for it."""
+    omitted = {status["id"], *_absent(status)}
+    unready = [
+        id
+        for id, member in status["members"].items()
+        if member["status"] == "joining" and system in member["systems"] and id not in omitted
+    ]
+    if not unready:
+        return None
+    return f"If this persists, repair the network, or run 'flip drain' on {few(unready, NAMED)}"
 
 
 def _unserved_remedy(*, blocked: list[str], hindered: list[str], starting: list[str]) -> str | None:

@@ -247,8 +247,19 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         "blocked": _blocked(cluster, system, anywhere),
         "starting": _starting_by_node(cluster, system, unserved),
         "failing": failing,
-        "shortages": cluster.shortages(system, omitted=[*failing]) if unserved or failing else [],
+        "shortages": _shortages(cluster, system, unserved, [*failing]),
     }
+
+
+def _shortages(
+    cluster: ClusterOutlook, system: System, unserved: list[str], failing: list[str]
+) -> list[str]:
+    """Describe the causes of an outage, if any; the `failing` owners are reported separately."""
+    if system.fenced.intersection(unserved):
+        # A server that has yet to join could not pass the barrier either.
+        others = cluster.shortages(system, omitted=[*failing, *cluster.non_members])
+        return ["after a change, the old resource must stop or its lease must end first", *others]
+    return cluster.shortages(system, omitted=failing) if unserved or failing else []
 
 
 def _possibly_kept(

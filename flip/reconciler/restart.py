@@ -217,9 +217,12 @@ class RestartConditions:
             if poll is None or not must_ask or poll.confirm(system.system):
                 continue
             if voters := poll.overdue_voters(name):
+                remedy = "Check the network, and 'flip status' and the disk there."
+                if not self._membership.has_quorum:
+                    remedy = "This node has no quorum: restore the network, or start flip there."
                 raise CannotRestart(
-                    f"It has to release {name}, but {few(voters)} cannot grant a new lease. Check"
-                    " 'flip status' and the disk there."
+                    f"It has to release {name}, but {few(voters)} cannot grant a new lease."
+                    f" {remedy}"
                 )
             unconfirmed.append(name)
         return f"the voters of {few(unconfirmed)} have not answered" if unconfirmed else None

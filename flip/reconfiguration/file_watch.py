@@ -41,7 +41,15 @@ from flip.consensus.active_config import ActiveConfig
 from flip.consensus.base import legacy_base
 from flip.consensus.revision import Values, encode, fingerprint, local, shared
 from flip.consensus.service import ConsensusService
-from flip.errors import ConfigError, EditConflict, FlipError, NoFirstRevision, NoMajority
+from flip.errors import (
+    ConfigError,
+    EditConflict,
+    FlipError,
+    LeasesPending,
+    NoFirstRevision,
+    NoMajority,
+    StopInProgress,
+)
 from flip.exclusive.lease import majority
 from flip.log import Logger, few
 from flip.monitoring.parts import RunningNode
@@ -58,6 +66,7 @@ KEY_PAUSE = 30.0  # while only a deployment could bring back a revoked key
 RETRY = 10.0  # seconds before a refused commit or a failed check is tried again
 LISTED = 3  # differences in an alarm or a note
 LOCKED_OUT = "this node would be locked out if it lost its state"
+MAY_BE_WAITING = "A reload that is still waiting commits by itself; otherwise run 'flip reload'"
 
 _log = Logger()
 
@@ -85,6 +94,7 @@ class FileWatch:
         self._requested = False  # a start or reload has asked for a file that is not in effect
         self._locked_out = False  # whether the file's key would not let the node rejoin
         self._last_failure = ""  # why the last reload or commit failed; empty once settled
+        self._remedy: str | None = None  # for that failure, in place of the usual one
         self._retry_at = 0.0  # the earliest time for the next attempt
         self._compared: tuple[object, Comparison] | None = None  # the last inputs, and the result
         self._replaced = ""  # the fingerprint of the file before a local reload
@@ -156,7 +166,7 @@ class FileWatch:
             report = await self._edits.reload(await self._reloader.read())
         except FlipError as error:
             self._requested = True
-            self._last_failure = summary(error)
+            self._note_failure(error)
             self._schedule(0)
             raise
         applied_locally = not self._consensus.number and self._reloader.fingerprint != before
@@ -418,7 +428,7 @@ class FileWatch:
             committed = not locally and await self._commit(file)
             in_effect = committed or await self._apply_locally(file)
         except FlipError as error:
-            self._last_failure = summary(error)
+            self._note_failure(error)
             self._retry_at = self._node.parts.clock.seconds() + RETRY
             return
         if in_effect:
@@ -455,14 +465,26 @@ class FileWatch:
         """Note that the file is in effect, and clear its alarm."""
         self._requested = False
         self._last_failure = ""
+        self._remedy = None
         self._reloader.pending = ""
         self._publish()
         self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
 
+    def _note_failure(self, error: FlipError) -> None:
+        """Remember an error for the alarm. Only the caller knows whether it will try again."""
+        self._remedy = MAY_BE_WAITING
+        if isinstance(error, StopInProgress) and error.patience:
+            self._last_failure = f"it had to wait for {error.awaited}"
+        elif isinstance(error, LeasesPending):
+            self._last_failure = "it had to wait for the earlier leases to end"
+        else:
+            self._last_failure = summary(error)
+            self._remedy = None
+
     def _alarm(self, condition: str) -> None:
         reason = f". Last attempt: {self._last_failure}" if self._last_failure else ""
         message = f"{self._reloader.host.path} {condition}{reason}"
-        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message)
+        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=self._remedy)
 
     def _note(self, behind: list[str]) -> None:
         """Set the status note that lists how the file is behind the cluster, or clear it."""

@@ -1,4 +1,4 @@
-"""Tests for the checks that `flip apply` makes before it contacts a node."""
+"""Tests of `flip apply` that need no node."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ import os
 from pathlib import Path
 from unittest.mock import patch
 
-from hamcrest import assert_that, contains_string, equal_to
+from hamcrest import assert_that, contains_string, equal_to, has_entries
 
 from flip.cli import arguments
 from flip.config.parsing import document
 from flip.control import client
+from flip.errors import RequestRefused
 from tests.cli.case import CommandCase
 
 
@@ -46,3 +47,27 @@ class PipeTests(CommandCase):
                 assert_that(self.flip(*line.format(reader).split()), equal_to(0))
             assert_that(request.call_args.args, equal_to((Path("/nowhere/flip1"), "apply")))
             assert_that(request.call_args.kwargs["file"], equal_to(file))
+
+
+class WaitTests(CommandCase):
+    """A wait for a fenced stop that ends without a commit."""
+
+    def apply(self, end: BaseException, *options: str) -> int:
+        preview = {"outcome": "not asked", "changes": ["a change"], "moves": [], "refusals": []}
+        with patch.object(client, "request", side_effect=[preview, end]):
+            return self.flip("apply", self.write(), "--socket", "/nowhere", *options)
+
+    def test_giving_up_prints_json_like_a_refusal(self) -> None:
+        assert_that(self.apply(RequestRefused("The stop failed."), "--json"), equal_to(1))
+        refusal = has_entries(changes=["a change"], refusals=["The stop failed."])
+        assert_that(json.loads(self.out.getvalue()), refusal)
+        assert_that(self.err.getvalue(), contains_string("The stop failed."))
+
+    def test_interrupted_change_is_reported_as_abandoned(self) -> None:
+        assert_that(self.apply(KeyboardInterrupt(), "--yes"), equal_to(130))
+        assert_that(self.err.getvalue(), contains_string("abandoned"))
+
+    def test_interrupted_reload_is_reported_as_abandoned(self) -> None:
+        with patch.object(client, "request", side_effect=KeyboardInterrupt):
+            assert_that(self.flip("reload", "--socket", "/nowhere"), equal_to(130))
+        assert_that(self.err.getvalue(), contains_string("abandoned"))

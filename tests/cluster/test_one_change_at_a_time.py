@@ -25,6 +25,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.machine import HOOK_TIME
 from tests.cluster.case import ONE, TWO, system
 from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, FenceTestCase
+from tests.cluster.verdict_case import report
 from tests.laws import changes
 
 ARBITER = "flip2"
@@ -321,3 +322,34 @@ class MostVotersLostTests(StoppingCase):
 
 class MostVotersLostWithoutFenceTests(MostVotersLostTests):
     SETTINGS = UNFENCED
+
+
+class ReportTests(StoppingCase):
+    def alarm_after_reload(self, edit):
+        changes.reload(self.world, HEIR, self.edited(edit))
+        return report(self.world, HEIR, "config-uncommitted")
+
+    def test_reload_that_waits_for_a_stop_is_not_reported_as_failed(self):
+        self.begin_stop(unlist_owner)
+        alarm = self.alarm_after_reload(regroup)
+        assert_that(alarm, all_of(contains_string("to stop ip"), contains_string("by itself")))
+        assert_that(alarm, not_(contains_string("Nothing was changed")))
+
+    def test_reload_that_waits_for_leases_is_not_reported_as_failed(self):
+        self.start()
+        self.commit(add_data)
+        assert_that(self.alarm_after_reload(drop_voter), contains_string("by itself"))
+
+    def test_reload_after_a_failed_stop_keeps_its_advice(self):
+        self.begin_stop(unlist_owner, hook_timeout=10_000)
+        self.slow(50)
+        self.world.run(FAILOVER)
+        assert_that(self.alarm_after_reload(regroup), contains_string("flip retry"))
+
+    def test_outage_is_blamed_on_the_stop_and_not_on_an_invited_server(self):
+        self.begin_stop(rename, remove(OWNER))
+        invited = {"ip": "10.9.9.3", "port": 2200, "systems": ["ipx"]}
+        answer = self.attempt(lambda file: file["servers"].update(flip3=invited))
+        assert_that(answer, has_entries(outcome="decided"))
+        alarm = report(self.world, HEIR, "unserved")
+        assert_that(alarm, all_of(contains_string("stop"), not_(contains_string("flip3"))))

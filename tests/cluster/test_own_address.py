@@ -96,6 +96,16 @@ class LossTests(OwnAddressCase):
             assert_that(world[STANDBY].held(), equal_to(VIPS))
         assert_that(world[OWNER].held(), empty())
 
+    def test_loss_of_quorum_is_explained_by_the_address_without_advice_to_confirm(self):
+        world = self.started(larger(3, 3))
+        self.lacking.add("n0")
+        assert_that(codes(world, "n0"), empty())
+        world.cut_all()
+        world.run(SETTLING)
+        found = troubles(world, "n0")
+        assert_that([one["code"] for one in found[:2]], equal_to([ALARM, "no-quorum"]))
+        assert_that(str(found), not_(contains_string("confirm-down")))
+
     def test_pair_that_loses_both_addresses_keeps_one_owner_and_fails_over(self):
         """A network manager removes both when a direct cable loses its carrier."""
         world = self.lose(OWNER, STANDBY)

@@ -14,6 +14,13 @@ def codes(world, id, severity=None):
     return {one["code"] for one in troubles(world, id) if severity in (None, one["severity"])}
 
 
+def report(world, id, code):
+    """Wait for a problem on a node, and return its message and remedy."""
+    world.run_until(lambda: code in codes(world, id), 30)
+    found = next(one for one in troubles(world, id) if one["code"] == code)
+    return f"{found['text']}. {found['cure']}"
+
+
 class VerdictCase(ClusterTestCase):
     def healthy(self, description, seed=1, **files):
         """Return a cluster in which every node reports OK."""

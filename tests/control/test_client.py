@@ -90,8 +90,12 @@ class RequestTests(SynchronousTestCase):
         with self.server(b'{"ok": tr', stay=True):
             self.assert_unavailable("within 0.05 s", timeout=0.05)
 
+    def test_connection_that_ends_without_a_response_suggests_a_restart(self) -> None:
+        with self.server(b""):
+            self.assert_unavailable("exited or restarted")
+
     def test_foreign_response_is_reported_as_not_flip(self) -> None:
-        for answer in (b"", b"220 mail\n", b"[]\n", b"{}\n", b'{"ok": true}\n'):
+        for answer in (b"220 mail\n", b"[]\n", b"{}\n", b'{"ok": true}\n'):
             with self.server(answer):
                 self.assert_unavailable("is not flip")
             self.path.unlink()

@@ -64,7 +64,7 @@ class YieldingTests(AddressTestCase):
             pair.await_on(NEW, set(VIPS), LIMIT)
             pair.kill(OLD)
             pair.start(OLD)
-            pair.await_log(OLD, "[server-address-missing]", LIMIT)
+            pair.await_log(OLD, "contacts no peer", LIMIT)
             pair.wait(lambda: pair.status(OLD)["witness"]["reached"], LIMIT, "the witness answers")
             assert_that(pair.status(OLD), has_entries(in_touch=False))
             host.run("ip", "addr", "add", *own)

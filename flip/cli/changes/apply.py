@@ -24,16 +24,17 @@ import json
 import os
 import sys
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, load_json, socket_in_settings
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.cli.page import when
-from flip.cli.progress import print_wait
+from flip.cli.progress import print_interruption, print_wait
 from flip.config.locations import printable
 from flip.control import client
-from flip.errors import ControlUnavailable
+from flip.errors import ControlUnavailable, RequestRefused
 from flip.escaping import escape_line
 
 # Exit statuses.
@@ -182,19 +183,33 @@ def propose(
         if not (args.yes or args.json or _confirmed(args.command)):
             print("Nothing was changed.", file=sys.stderr)
             return REFUSED
-        on_progress = partial(print_wait, args.command)
-        try:  # with the token of the preview, so that only what was shown can be committed
-            answer = client.request(
-                path, "apply", seen=answer.get("seen"), on_progress=on_progress, **request
-            )
-        except ControlUnavailable as error:
-            print(f"flip {args.command}: {error}", file=sys.stderr)
-            answer["outcome"] = "unheard"
+        answer = _commit(args, path, request, preview=answer)
     if answer["outcome"] == "overtaken" and not last:
         if not args.json:
             print("Conflict with a concurrent change; retrying. Updated diff:")
         return OVERTAKEN
     return report_outcome(args, answer)
+
+
+def _commit(
+    args: argparse.Namespace, path: Path, request: dict[str, Any], preview: dict[str, Any]
+) -> Any:
+    """Send the real request, which the node may postpone, and return the response."""
+    on_progress = partial(print_wait, args.command)
+    try:  # with the token of the preview, so that only what was shown can be committed
+        return client.request(
+            path, "apply", seen=preview.get("seen"), on_progress=on_progress, **request
+        )
+    except ControlUnavailable as error:
+        print(f"flip {args.command}: {error}", file=sys.stderr)
+        return preview | {"outcome": "unheard"}
+    except RequestRefused as error:
+        if args.json:
+            print(json.dumps(preview | {"refusals": [str(error)]}, indent=2))
+        raise
+    except KeyboardInterrupt:
+        print_interruption(args.command)
+        raise
 
 
 def _print_preview(args: argparse.Namespace, answer: dict[str, Any]) -> None:

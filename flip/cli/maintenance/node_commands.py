@@ -16,7 +16,7 @@ from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
 from flip.cli.maintenance.drain_wait import wait_for_drain
 from flip.cli.page import lasted
-from flip.cli.progress import print_wait
+from flip.cli.progress import print_interruption, print_wait
 from flip.control import client
 
 REQUEST = ("system", "datum", "force", "seconds")  # the arguments that are sent to the node
@@ -209,7 +209,12 @@ def run(name: str, args: argparse.Namespace) -> int:
     if command.may_wait:
         arguments["on_progress"] = partial(print_wait, name)
     path = control_socket(args)
-    answer = client.request(path, name, timeout=command.timeout, **arguments)
+    try:
+        answer = client.request(path, name, timeout=command.timeout, **arguments)
+    except KeyboardInterrupt:
+        if command.may_wait:
+            print_interruption(name)
+        raise
     scope = f" for {args.system}" if given.get("system") else ""
     if command.formatter:
         print(command.formatter(answer))
