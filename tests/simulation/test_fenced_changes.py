@@ -33,6 +33,9 @@ class SampleTests(SynchronousTestCase):
         assert_that([failure.report for failure in tally.failures], empty())
         assert_that(tally.in_window, greater_than_or_equal_to(10))
 
+    def test_isolated_owner_may_finish_a_stop_that_outlasts_its_fault(self):
+        play(generate(9100647))
+
     def test_generator_covers_every_edit_and_size_with_valid_files(self):
         schedules = [generate(FENCED_CHANGES + number) for number in range(60)]
         edits = set()

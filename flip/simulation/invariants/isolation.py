@@ -10,6 +10,7 @@ from flip.simulation.invariants.detection import SLACK, detection_bound
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth, queueing
 from flip.simulation.machine import Machine
+from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
@@ -23,7 +24,8 @@ class Isolated(Invariant):
     1. It must know that it has no quorum after the time to probe every peer once (`rotation`), plus
        one probe (`ping_timeout * stretch`), plus the time in which acks may still arrive.
     2. After a further `ping_timeout` and the time for the hooks (`queueing`), its machine must
-       serve nothing of a system that releases on isolation, unless `down` fails there.
+       serve nothing of a system that releases on isolation, unless `down` fails there. A `down`
+       that a fault has made slow may run until its timeout, even if that fault has ended.
 
     The *stretch* is the factor by which a node's poor local health lengthens its probes. The bounds
     use the largest stretch and the slowest rate of the node's clock since the isolation began. They
@@ -43,6 +45,19 @@ class Isolated(Invariant):
         self._stretch: dict[str, int] = {}  # each machine's largest probe stretch while isolated
         self._slowdown: dict[str, float] = {}  # real seconds per second of each machine's clock
         self._longest_answer = 0.0  # the longest possible wait for an ack so far, in seconds
+        self._slow_downs: dict[tuple[str, Point], float] = {}  # when each running one times out
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Record the timeout of a `down` that a fault makes slow."""
+        is_slow = any(("down", name) in machine.slow for name in (call.datum, *call.members))
+        if call.event == "down" and is_slow:
+            timeout = call.timeout / (1 + machine.drift)
+            self._slow_downs[machine.id, (call.system, call.datum)] = self.world.now + timeout
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """End the allowance for a slow `down`."""
+        if call.event == "down":
+            self._slow_downs.pop((machine.id, (call.system, call.datum)), None)
 
     def process_changed(self, machine: Machine) -> None:
         """Restart the timer of a process that has just started or resumed."""
@@ -114,8 +129,12 @@ class Isolated(Invariant):
         last_ack = max(2 * config.ping_timeout * slowdown, slowest_ack)
         return rotation(config) * slowdown + probe_time + last_ack + SLACK
 
+    def _stops_slowly(self, machine: Machine, point: Point) -> bool:
+        return self.world.now < self._slow_downs.get((machine.id, point), -math.inf)
+
     def _check_released(self, machine: Machine, system: str, alone: float) -> None:
-        held = [datum for name, datum in machine.served if name == system]
+        overdue = (point for point in machine.served if not self._stops_slowly(machine, point))
+        held = [datum for name, datum in overdue if name == system]
         if held:
             raise self.violated(
                 f"{machine.id} still serves {held} after {alone:.3f} s of isolation"
