@@ -66,6 +66,7 @@ from flip.reconfiguration.inspection import (
     unusable_routes,
     unusable_units,
 )
+from flip.reconfiguration.voter_readiness import unrenewable_leases
 from flip.timers import Timers
 from flip.unexpected import UnexpectedErrors
 from flip.wire.eligibility import ExclusionCause
@@ -219,6 +220,10 @@ class Reload:
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 reasons += [str(issue.problem) for issue in await self._unsafe_fences(after)]
                 reasons += [str(issue.problem) for issue in self._longer_leases(after)]
+                unrenewable = unrenewable_leases(
+                    self.loaded.config, after, revision.wanted, self._node.parts
+                )
+                reasons += [str(issue.problem) for issue in unrenewable]
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(reasons)
