@@ -81,8 +81,11 @@ class RenewalScheduler:
         self._started = True
         for name, loop in self._loops.items():
             interval = self._lifetimes.interval(name)
-            if not loop.running or loop.interval != interval:
+            if loop.running and loop.interval != interval:
                 loop.stop()
+                # The kernel's lifetimes suit the old interval, and may end before a new one has.
+                self._timers.ensure(0, self._renew, name, MIN_GAIN)
+            if not loop.running:
                 loop.start(interval, now=False)
 
     def stop(self) -> None:

@@ -28,7 +28,7 @@ def lease_wait(kind: Kind) -> float:
 
 
 def isolation(nodes: int) -> float:
-    """Return the time until a node that is cut off acts on that."""
+    """Return the time until a node that is cut off has lost quorum; the page allows more."""
     return probe_round(nodes) + 3 * PING_TIMEOUT
 
 

@@ -45,7 +45,6 @@ class VerdictTests(SynchronousTestCase):
             bounds.failover(Kind.ORDINARY, 3),
             bounds.failover(Kind.FENCED, 3),
             bounds.recovery(Kind.ORDINARY, 3),
-            bounds.isolation(3),
             bounds.KERNEL_EXPIRY,
             bounds.DEMOTION,
         )
