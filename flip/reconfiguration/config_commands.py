@@ -528,7 +528,7 @@ def refusal(reasons: list[str], risks_two_owners: bool = False) -> CannotAgree:
     """Return the error for a change that needs to be forced."""
     advice = "Correct the change, or add --force; in place of a reload, 'flip apply FILE --force'."
     if risks_two_owners:
-        advice = "Fix the above first: an exclusive resource could get two owners."
+        advice = "Fix the above first: an exclusive resource could get two owners, or none."
     error = LeasesPending if all(map(awaits_leases, reasons)) else CannotAgree
     return error("\n".join(("It is unsafe:", *(f"  {reason}" for reason in reasons), advice)))
 

@@ -55,7 +55,7 @@ OUTCOMES = {
 }
 ADVICE = {  # after a refusal, by `risks_two_owners`
     False: "Fix the above, or override with --force.",
-    True: "Fix the above first: an exclusive resource could get two owners.",
+    True: "Fix the above first: an exclusive resource could get two owners, or none.",
     None: "Fix the above.",  # an older node does not say
 }
 IGNORED = "warning: {} is node-local and is not applied; set it in each node's file and reload"
