@@ -287,9 +287,10 @@ def _fence_warning(change: Proposal, system: System) -> Iterator[str]:
         # A voter keeps a grant slightly longer than the lease, to allow for clock drift.
         wait = max((kept(former.lease) for former in change.before.systems.values()), default=0.0)
         yield (
-            f"{system.name}: {few(sorted(system.fenced), LISTED)} is unserved for up to"
-            f" {wait:.0f} s, until its former lease has expired, because {few(absent)} is not"
-            " running"
+            f"{system.name}: {few(sorted(system.fenced), LISTED)} is unserved until its former"
+            f" lease has expired, because flip is not running on {few(absent)}. That takes up to"
+            f" {wait:.0f} s if most of that lease's voters run. Otherwise it lasts until they"
+            " return, or you confirm them down and remove them"
         )
 
 

@@ -305,6 +305,10 @@ class MostVotersLostTests(StoppingCase):
         assert_that(refusal, contains_string("replace their hosts"))
         assert_that(refusal, contains_string("rename the system"))
 
+    def test_preview_of_a_rename_says_that_lost_voters_prolong_the_outage(self):
+        warnings = "\n".join(self.attempt(rename, dry=True)["doubts"])
+        assert_that(warnings, contains_string("confirm them down and remove them"))
+
     def test_one_new_host_restores_the_service(self):
         self.world[ARBITER].lose_disk()
         self.world[ARBITER].start(self.world.configuration_of(ARBITER))
