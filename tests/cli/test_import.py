@@ -101,6 +101,18 @@ class ImportTests(ImportCase):
         assert_that(self.run_line(self.out.getvalue()), equal_to(0))
         self.assertRegex(self.err.getvalue(), "port 2200.*UDP port 2201")
 
+    def test_short_ipv6_prefix_gets_a_note_on_router_advertisements_on_any_host(self):
+        for vip in ("2001:db8::10/64", "2001:db8::10"):
+            self.path.write_text(
+                "vrrp_instance dns {\ninterface eth0\nvirtual_router_id 5\n"
+                f"virtual_ipaddress {{\n{vip}\n}}\n}}\n"
+            )
+            for address in ("192.0.2.1", "192.0.2.99"):
+                self.move_to(address)
+                assert_that(self.convert(), equal_to(0), self.err.getvalue())
+                for text in (self.files()["import-report.txt"], self.err.getvalue()):
+                    assert_that("Router advertisements" in text, equal_to("/" in vip), text)
+
     def test_other_hosts_get_the_same_files(self):
         self.convert()
         line, files = self.out.getvalue(), self.files()

@@ -143,7 +143,24 @@ class InitTests(CommandCase):
         assert settings["key"] not in text
         assert "witness" not in settings
         config = settings["cluster"]["system"]["ip"]["config"]
-        assert_that(config, equal_to({"interface": "eth0", "kernel_lease": 3000}))
+        assert_that(config, equal_to({"interface": "eth0", "label": False, "kernel_lease": 3000}))
+
+    def test_label_is_turned_off_only_in_a_system_with_an_ipv4_vip(self):
+        ipv6 = THREE.replace("192.0.2.10", "2001:db8::10")
+        for options, expected in ((ipv6, None), (f"{ipv6} --vip 192.0.2.10/24", False)):
+            for units in ("", "--unit a.service"):
+                self.move_to("192.0.2.1")
+                assert_that(self.init(f"{options} {units}"), equal_to(0))
+                (system,) = read_document(self.file).value["cluster"]["system"].values()
+                assert_that(system["config"].get("label"), equal_to(expected))
+
+    def test_only_a_short_ipv6_prefix_gets_a_note_on_router_advertisements(self):
+        for vip in ("2001:db8::10/64", "2001:db8::10/128", "2001:db8::10", "192.0.2.11/24"):
+            for units in ("", "--unit a.service"):
+                self.move_to("192.0.2.1")
+                assert_that(self.init(f"{THREE} --vip {vip} {units}"), equal_to(0))
+                is_noted = "router advertisements" in self.err.getvalue()
+                assert_that(is_noted, equal_to(vip.endswith("/64")), vip)
 
     def test_printed_command_writes_identical_files_on_other_hosts(self):
         """The line works as an argument and on standard input."""

@@ -21,6 +21,7 @@ from flip.cli.installation.init_settings import (
     Comments,
     read_nodes,
 )
+from flip.cli.installation.ipv6_prefixes import advertisement_note
 from flip.cli.installation.keygen import new_key
 from flip.cli.installation.private_files import service_group
 from flip.config import Config, Problem, paths
@@ -95,6 +96,8 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
         raise ImportRefused(obstacles)
     if here:
         conversion.actions += (ReportNote("warning", str(warning)) for warning in config.warnings)
+    if note := advertisement_note(config):
+        conversion.actions.append(ReportNote("router advertisements", note))
     return ImportedCluster(conversion, settings, _comments(conversion), here, config)
 
 

@@ -71,6 +71,7 @@ TOP_COMMENTS: Comments = {
 SYSTEM_COMMENTS: Comments = {
     ("type",): '"shard" spreads the VIPs over the nodes; "failover" keeps them together.',
     ("config", "interface"): "The interface must have this name on every host.",
+    ("config", "label"): "An address label would hide the VIPs from programs such as dnsmasq.",
     ("config", "kernel_lease"): (
         "If flip is killed or stalls, the kernel removes the VIPs after this many milliseconds."
     ),
@@ -162,7 +163,7 @@ def _service_system(
         system["lease"] = SERVICE_LEASE
     if len(set(interfaces)) > 1:
         raise UnusableOption("with --unit, all VIPs must be on one interface; add the others later")
-    config: dict[str, Any] = {"interface": interfaces[0]}
+    config = _address_config(args.vip, interfaces[0])
     if not is_exclusive:  # the VIPs of an exclusive system already expire with its lease
         config["kernel_lease"] = KERNEL_LEASE
     data = args.vip if len(args.vip) == 1 else [args.vip]  # a nested list is one group
@@ -186,8 +187,16 @@ def _vip_system(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
         vip if interface == default_interface else {"id": vip, "config": {"interface": interface}}
         for vip, interface in zip(vips, interfaces, strict=True)
     ]
-    config = {"interface": default_interface, "kernel_lease": KERNEL_LEASE}
+    config = _address_config(vips, default_interface) | {"kernel_lease": KERNEL_LEASE}
     return {"provider": "address", "type": "shard", "config": config, "data": data}
+
+
+def _address_config(vips: list[str], interface: str) -> dict[str, Any]:
+    """Return the `config` that every new system with VIPs has."""
+    config: dict[str, Any] = {"interface": interface}
+    if any(ip_interface(vip).version == 4 for vip in vips):  # IPv6 has no labels
+        config["label"] = False
+    return config
 
 
 def read_nodes(options: Iterable[str], flag: str = "--node") -> dict[str, str]:
