@@ -1,4 +1,4 @@
-"""The commands, outputs and settings of docs/guides/proxy.md."""
+"""The commands, outputs and settings of docs/guides/proxy.md, or of a page like it."""
 
 import json
 import re
@@ -35,21 +35,21 @@ def _normalized(text):
     return " ".join(DURATION.sub("DURATION", text).lower().split())
 
 
-def steps():
+def steps(page=PAGE):
     """Return every block of commands."""
-    return [Step(*found) for found in STEP.findall(PAGE.read_text())]
+    return [Step(*found) for found in STEP.findall(page.read_text())]
 
 
-def step(words):
+def step(words, page=PAGE):
     """Return the only block of commands that contains some words."""
-    found = [candidate for candidate in steps() if words in candidate.script]
-    assert len(found) == 1, f"{PAGE.name} has {len(found)} blocks with {words!r}"
+    found = [candidate for candidate in steps(page) if words in candidate.script]
+    assert len(found) == 1, f"{page.name} has {len(found)} blocks with {words!r}"
     return found[0]
 
 
-def settings(name):
+def settings(name, page=PAGE):
     """Return the only JSON fragment that sets a name."""
-    fragments = [json.loads(f"{{{text}}}") for text in SETTINGS.findall(PAGE.read_text())]
+    fragments = [json.loads(f"{{{text}}}") for text in SETTINGS.findall(page.read_text())]
     (found,) = (fragment for fragment in fragments if name in fragment)
     return found
 

@@ -32,11 +32,14 @@ class Recording:
 
 
 class Pings:
-    """A ping every 5 ms to each address. `stop` sets `answered`, `lost` and `outage` (seconds)."""
+    """A ping every 5 ms to each address. `stop` sets `answered`, `lost` and `outage` (seconds).
 
-    def __init__(self, network, addresses):
+    :param program: the client's file and first arguments.
+    """
+
+    def __init__(self, network, addresses, program=(pinger.__file__,)):
         self.recordings = [
-            Recording(network, sys.executable, "-I", pinger.__file__, one) for one in addresses
+            Recording(network, sys.executable, "-I", *program, one) for one in addresses
         ]
         self._wait_for_replies()
 
