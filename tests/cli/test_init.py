@@ -172,6 +172,22 @@ class InitTests(CommandCase):
             assert_that(self.err.getvalue(), contains_string(f"as node web{number}"))
             assert_that(self.files(), equal_to(files))
 
+    def test_vips_of_different_interfaces_stay_together_on_every_host(self):
+        self.interfaces = ["eth0", "eth1"]
+        self.patch(init_settings, "interfaces_for", lambda ip: ["eth1" if ":" in ip else "eth0"])
+        for vip, kind in (("2001:db8::10", "failover"), ("192.0.2.11", "shard")):
+            options = f"{PAIR} --vip {vip}"
+            files = []
+            for address in ("192.0.2.1", "192.0.2.2"):
+                self.move_to(address)
+                assert_that(self.init(options), equal_to(0))
+                options = self.out.getvalue().removeprefix("flip init ")
+                system = read_document(self.file).value["cluster"]["system"]["ip"]
+                assert_that(system, has_entries(type=kind))
+                assert_that("stay together" in self.err.getvalue(), equal_to(kind == "failover"))
+                files.append(self.files())
+            assert_that(files[0], equal_to(files[1]))
+
     def test_host_without_the_name_address_or_interface_is_refused(self):
         line = self.line()
         self.move_to("192.0.2.9")

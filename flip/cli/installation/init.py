@@ -340,6 +340,12 @@ def _interfaces(config: Config) -> dict[str, str]:
     }
 
 
+def _keeps_interfaces_together(config: Config) -> bool:
+    """Return whether this node's VIPs are on several interfaces, and all have the same owner."""
+    types = [config.systems[name].type for name in config.me.systems]
+    return types == ["failover"] and len(set(_interfaces(config).values())) > 1
+
+
 def _check_interfaces(config: Config, imported: bool, invited: bool = False) -> None:
     """Refuse a configuration that names an interface that this host lacks."""
     zones: set[str] = set()
@@ -450,6 +456,8 @@ def _report(config: Config, key_file: Path, remarks: Sequence[str]) -> None:
 
     lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
     lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
+    if _keeps_interfaces_together(config):
+        lines.append("  The VIPs are on different interfaces, and stay together on one node.")
     if config.witness is not None:
         lines.append(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
     lines += (f"warning: {warning}" for warning in (*config.warnings, *remarks))

@@ -180,7 +180,11 @@ def _lease_for_device() -> int:
 
 
 def _vip_system(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
-    """Return a system that spreads the VIPs over the nodes."""
+    """Return a system that spreads the VIPs of one interface over the nodes.
+
+    VIPs of different interfaces stay together, because a gateway needs both of its sides.
+    """
+    kind = "failover" if len(set(interfaces)) > 1 else "shard"
     # The first VIP's interface is that of the system; a VIP elsewhere overrides it.
     default_interface = interfaces[0]
     data = [
@@ -188,7 +192,7 @@ def _vip_system(vips: list[str], interfaces: list[str]) -> dict[str, Any]:
         for vip, interface in zip(vips, interfaces, strict=True)
     ]
     config = _address_config(vips, default_interface) | {"kernel_lease": KERNEL_LEASE}
-    return {"provider": "address", "type": "shard", "config": config, "data": data}
+    return {"provider": "address", "type": kind, "config": config, "data": data}
 
 
 def _address_config(vips: list[str], interface: str) -> dict[str, Any]:
