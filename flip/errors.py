@@ -302,6 +302,10 @@ class NoExitStatus(FlipError):
     """A command could not be started, or did not finish in time."""
 
 
+class NeedsHost(FlipError):
+    """This command is unavailable:"""
+
+
 class SetupFailed(FlipError):
     """The system service was not set up."""
 

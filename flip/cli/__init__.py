@@ -18,7 +18,8 @@ from typing import NoReturn
 import flip
 from flip.cli.help_text import command_list, wrapped
 from flip.cli.page import escaped_output
-from flip.errors import FlipError
+from flip.container import NO_SYSTEMD, USE_PACKAGE, Remedy, in_container
+from flip.errors import FlipError, NeedsHost
 from flip.escaping import escape_text
 
 # The commands by task, in the order of the help, each with its module in this package.
@@ -69,6 +70,7 @@ GROUPS = {
 }
 COMMANDS = {name: module for group in GROUPS.values() for name, module in group.items()}
 
+HOST_COMMANDS = ("allow", "cutover", "setup")  # these control the services of the host
 FAILED = 1
 MISTYPED = 2  # argparse's usage error; also used for an invalid configuration
 UNKNOWN = 3  # UNKNOWN for monitoring plugins, where 2 means CRITICAL
@@ -118,6 +120,8 @@ def _run(argv: Sequence[str] | None) -> int:
         if args.run is None:
             parser.print_help()
             return 0
+        if args.command in HOST_COMMANDS and in_container():
+            raise NeedsHost(f"{NO_SYSTEMD}; if you need it, {USE_PACKAGE}.")
         with escaped_output():
             code: int = args.run(args)
     except SystemExit as end:  # raised by argparse, and for an invalid configuration
@@ -142,7 +146,8 @@ def _command_mistake(words: Sequence[str]) -> str | None:
     first = words[0]
     advice = "'flip --help' lists the commands"
     if first in ("start", "stop"):
-        return f"unknown command {first!r}; use 'systemctl {first} flip'. {advice}"
+        remedy = Remedy.START if first == "start" else Remedy.STOP
+        return f"unknown command {first!r}; use {remedy}. {advice}"
     if not first.startswith("-"):
         similar = closest(first, COMMANDS)
         guess = f"did you mean {similar!r}? " if similar else ""
@@ -179,7 +184,7 @@ def command_line(command: str | None = None) -> argparse.ArgumentParser:
         prog="flip",
         usage="%(prog)s [-h] [--version] COMMAND ...",
         epilog="Run 'flip COMMAND --help' for options and examples.\n"
-        "To start a node: systemctl enable --now flip, or twistd -n flip -c FILE",
+        f"To start a node: {Remedy.ENABLE}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument(

@@ -31,6 +31,7 @@ from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
 from flip.consensus.revision import Revision, Values, decode, encode, local, shared
 from flip.consensus.successors import with_file
+from flip.container import Remedy
 from flip.control import client
 from flip.control.socket_discovery import directories, discover
 from flip.errors import ConfigError, FlipError
@@ -110,7 +111,7 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
     if closed := _closed_directory(place.path / AGREEMENT for place in places):
         reason = f"this user may not read {closed}, which may hold a revision"
         if config.joining:
-            message = f"missing, and {reason}; run this command as the node's user, or with sudo"
+            message = f"missing, and {reason}; run this command {Remedy.NODE_USER}"
             raise ConfigError(path, (Problem("cluster", message),))
     refuse_join_file(path, config)
     return PlacedCluster(config, file, f"{FILE_ALONE}; {reason}")

@@ -15,12 +15,13 @@ from pathlib import Path
 
 from flip.abbreviation import few
 from flip.config import paths
+from flip.container import Remedy, in_container
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
 STATUS_TIMEOUT = 2.0  # seconds to wait for each node's status
 OPTIONS = "-c FILE, optionally with --id ID, or --socket PATH"
-SEE_SERVICE = "Run 'systemctl status flip' for details."
+SEE_SERVICE = str(Remedy.SEE_SERVICE)  # a released name
 UNNAMED = 2  # exit status of a usage error
 HIDDEN = -1  # the owner of a path that this user may not examine
 
@@ -49,7 +50,7 @@ def find(id: str | None) -> Path:
     if nodes:
         _print_choices(id, nodes)
     elif not silent and _all_readable(places) and _is_configured():
-        print(f"flip is not running on this host. {SEE_SERVICE}", file=sys.stderr)
+        print(f"flip is not running {Remedy.HERE}. {Remedy.SEE_SERVICE}", file=sys.stderr)
     else:
         print(f"{_no_node_message(silent, user)} Select a node with {OPTIONS}.", file=sys.stderr)
     raise SystemExit(UNNAMED)
@@ -95,13 +96,13 @@ def explained(error: FlipError) -> str:
     """Return an error's message, with a pointer to the system service if that may have stopped."""
     stopped = isinstance(error.__cause__, FileNotFoundError | ConnectionRefusedError)
     if isinstance(error, ControlUnavailable) and stopped and _is_configured():
-        return f"{error} {SEE_SERVICE}"
+        return f"{error} {Remedy.SEE_SERVICE}"
     return str(error)
 
 
 def _is_configured() -> bool:
-    """Return whether this host has the configuration file of the system service."""
-    return os.path.exists(paths.SYSTEM_FILE)
+    """Return whether a node should run here: in flip's container, or as the system service."""
+    return in_container() or os.path.exists(paths.SYSTEM_FILE)
 
 
 def _all_readable(places: Sequence[Path]) -> bool:
@@ -117,7 +118,7 @@ def _no_node_message(silent: Sequence[Path], user: int) -> str:
         return f"No node responds on this host: {few([*map(str, silent)], 5)}."
     if user == 0:
         return "No node is running on this host."
-    return "No node on this host is visible to this user; try sudo."
+    return f"No node {Remedy.HERE} is visible to this user; {Remedy.SEE_NODE}."
 
 
 def files_here() -> dict[str, str]:

@@ -42,6 +42,7 @@ from flip.config.validation import rules
 from flip.config.validation.partial import PartialDocument, usable
 from flip.config.validation.warnings import Host, warnings
 from flip.config.values import Config, Problem
+from flip.container import Remedy
 from flip.errors import ConfigError
 
 INTERFACES = "/proc/sys/net/ipv4/conf"
@@ -289,5 +290,5 @@ def _own_id(
         return identify(servers)
     except UnidentifiedHost as error:
         message = f"missing, and {error}; specify the server ID here, with --id or in FLIP_ID"
-        faults.append(ValidationIssue(("id",), message))
+        faults.append(ValidationIssue(("id",), f"{message}{Remedy.HOST_NETWORK}"))
         return None

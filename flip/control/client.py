@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from flip.container import Remedy
 from flip.errors import ControlUnavailable, RequestRefused
 
 MAX_ANSWER = 64 * 1024 * 1024  # bytes
@@ -47,7 +48,7 @@ def request(
         ) from error
     except PermissionError as error:
         raise ControlUnavailable(
-            f"{path}: permission denied. Run this command as the node's user, or with sudo."
+            f"{path}: permission denied. Run this command {Remedy.NODE_USER}."
         ) from error
     except TimeoutError as error:
         raise ControlUnavailable(

@@ -29,6 +29,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 from twisted.protocols.policies import TimeoutMixin
 from twisted.python.failure import Failure
 
+from flip.container import Remedy
 from flip.control.postponement import Postponement
 from flip.control.socket_discovery import create_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
@@ -205,10 +206,7 @@ class ControlService(Service):
             port: Port = self._reactor.listenUNIX(str(path), self._factory, mode=0o600)
         except (OSError, CannotListenError) as error:
             reason = getattr(error, "socketError", error)  # Twisted wraps the OSError
-            raise CannotListen(
-                f'{path}: {reason}. Set "control" in the configuration to a path of at most '
-                "100 bytes in a directory that this user can write to."
-            ) from error
+            raise CannotListen(f"{path}: {reason}. {Remedy.CONTROL}.") from error
         hand_over_socket(path)  # so that the service can replace it if this process is killed
         return port
 

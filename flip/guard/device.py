@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import chain
 
+from flip.container import Remedy
 from flip.guard.fence import IN_USE, RECORD, Arming, Inspection, UnusableDevice, evident_problems
 from flip.service_files import open_file
 from flip.volatile import VolatileFile
@@ -241,10 +242,7 @@ def _as_unusable_device(path: str) -> Iterator[None]:
 def _explanation(path: str, error_number: int) -> str:
     match error_number:
         case errno.ENOENT:
-            return (
-                f"{path} does not exist, or the service's sandbox hides it; load a watchdog driver,"
-                " for example with 'modprobe softdog', or set watchdog_device"
-            )
+            return f"{path} does not exist{Remedy.WATCHDOG}"
         case errno.EACCES | errno.EPERM:
             return f"{path} cannot be opened by flip's user, or in the service's sandbox"
         case errno.EBUSY:

@@ -23,6 +23,7 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.container import Remedy
 from flip.errors import JournalUnreadable, StateDirectoryInUse
 from flip.journal.database import Database
 from flip.journal.disk import Disk
@@ -348,8 +349,7 @@ class Writer:
         self._tried = self._now()
         self.report_persistent(
             f"cannot be written ({error}). flip keeps running, but after a crash it would not know"
-            " which resources it held. Free disk space, or make the directory and its files"
-            " writable for this user (chown)."
+            f" which resources it held. Free disk space, or {Remedy.WRITE_STATE}."
         )
 
     def _wake_waiting(self) -> None:

@@ -9,13 +9,12 @@ import sys
 from collections.abc import Iterable
 
 from flip.advice import sysctl_command
+from flip.container import Remedy
 from flip.errors import AddressError
 from flip.kernel.interface import Address, is_macvlan
 from flip.kernel.netlink.rtnetlink import RequestResult
 
-CAPABILITIES = (
-    "run flip as root, or give its systemd unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW"
-)
+CAPABILITIES = str(Remedy.CAPABILITIES)
 STATUS = "/proc/self/status"
 NEEDED = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}  # bit numbers, from <linux/capability.h>
 
@@ -56,7 +55,7 @@ def problem(lacking: Iterable[str]) -> str | None:
     if sys.platform != "linux":
         return "the address provider requires Linux; use the ip_up and ip_down hooks instead"
     names = " and ".join(lacking)
-    return f"{names} missing: {CAPABILITIES}" if names else None
+    return f"{names} missing: {Remedy.CAPABILITIES}" if names else None
 
 
 def refusal(address: Address, result: RequestResult) -> AddressError:
@@ -88,7 +87,7 @@ def _reason(address: Address, result: RequestResult) -> str:
     name = address.interface
     match result.errno:
         case errno.EPERM:
-            return f"CAP_NET_ADMIN is missing: {CAPABILITIES}"
+            return f"CAP_NET_ADMIN is missing: {Remedy.CAPABILITIES}"
         case errno.EACCES if address.version == 6:
             # flip creates a macvlan with the settings of "default".
             conf = "default" if is_macvlan(name) else name

@@ -19,6 +19,7 @@ from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from flip.container import Remedy
 from flip.descriptors import free
 from flip.errors import CannotPing
 from flip.log import Logger
@@ -74,7 +75,7 @@ def open_ping_socket(family: int) -> PingSocket:
         _report_errors(sock)
         return PingSocket(sock, raw=kind == socket.SOCK_RAW)
     raise CannotPing(
-        "flip needs CAP_NET_RAW (systemd: AmbientCapabilities=CAP_NET_RAW), or one of its groups"
+        f"flip needs CAP_NET_RAW ({Remedy.PING}), or one of its groups"
         f" ({_groups()}) in {GROUPS}: sysctl -w {GROUPS}='0 2147483647'."
     )
 

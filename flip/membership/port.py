@@ -19,6 +19,7 @@ from twisted.internet.udp import Port
 from twisted.python.failure import Failure
 
 from flip.config import Config
+from flip.container import Remedy
 from flip.errors import CannotListen
 from flip.log import Logger
 from flip.timers import Timers
@@ -267,8 +268,7 @@ class NodeSockets:
                 self._ports.pop().stopListening()
             raise CannotListen(
                 f"({address} port {port}: {error.socketError}) Check that servers.{config.id}.ip is"
-                " an address of this host and that the port is free. Behind NAT or in a container,"
-                " set bind."
+                f" an address of this host and that the port is free. {Remedy.BIND}."
             ) from error
 
     async def move(self, before: Config, after: Config) -> None:

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from flip.advice import command
+from flip.container import OWN_FILES, Remedy, in_container
 
 _UCRED = struct.Struct("3i")  # struct ucred; see unix(7)
 
@@ -21,7 +22,7 @@ def problems(state_dir: Path, control: Path) -> dict[str, str]:
     """Return the problems with both paths, keyed by setting name.
 
     Root can write anywhere, so it checks as the owner of `state_dir`, who is assumed to run the
-    node.
+    node. In flip's container, root runs the node itself, and cannot change users.
     """
     with _as_owner(state_dir):
         problems_by_setting = {"state_dir": _unwritable(state_dir), "control": _unusable(control)}
@@ -30,6 +31,8 @@ def problems(state_dir: Path, control: Path) -> dict[str, str]:
 
 def access_remedy(state_dir: Path) -> str:
     """Return the advice for a user who is denied access to a node's state."""
+    if in_container():
+        return f"To correct that, {OWN_FILES}"
     user = _user_name()
     chown = command("chown", "-R", user, str(state_dir))
     return f"If the directory is only for a node that runs as {user}, run as root: {chown}"
@@ -41,7 +44,7 @@ def _as_owner(path: Path) -> Iterator[None]:
     owner = 0
     with suppress(OSError):
         owner = path.stat().st_uid
-    if os.geteuid() != 0 or owner == 0:
+    if os.geteuid() != 0 or owner == 0 or in_container():
         yield
         return
     groups = os.getgroups()
@@ -62,8 +65,10 @@ def _as_owner(path: Path) -> Iterator[None]:
 def _unwritable(directory: Path) -> str | None:
     """Return why a directory cannot be written or, if missing, created; None if it can."""
     problem = _inaccessible(directory)
-    if problem is not None or not directory.exists():
-        return problem
+    if problem is not None:
+        return f"{problem}{Remedy.STATE_MOUNT}"
+    if not directory.exists():
+        return None
     for path in directory.iterdir():
         if not os.access(path, os.R_OK | os.W_OK, effective_ids=True):
             return (
@@ -91,7 +96,8 @@ def _unusable(control: Path) -> str | None:
     try:
         status = control.lstat()
     except OSError:  # the socket does not exist, or its directory is inaccessible
-        return _inaccessible(control.parent) or _bind_problem(control)
+        problem = _inaccessible(control.parent) or _bind_problem(control)
+        return None if problem is None else f"{problem}{Remedy.CONTROL_MOUNT}"
     if not stat.S_ISSOCK(status.st_mode):
         return f"{control} exists and is not a socket"
     try:

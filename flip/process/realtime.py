@@ -12,6 +12,8 @@ import resource
 import sys
 from contextlib import suppress
 
+from flip.container import Remedy
+
 LIMIT = "RLIMIT_RTPRIO"
 TERMINAL = "/dev/tty"
 PREFERENCE = -10  # autogroup niceness; flip needs little CPU, but needs it promptly
@@ -93,7 +95,7 @@ def _denial_reason(priority: int) -> str:
         )
     return (
         f"requires CAP_SYS_NICE or an {LIMIT} of at least {priority}, but the limit is {limit}"
-        f" (systemd: LimitRTPRIO={priority})"
+        f" ({Remedy.REALTIME}{priority})"
     )
 
 

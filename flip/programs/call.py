@@ -12,6 +12,7 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from flip.container import Remedy
 from flip.durations import backoff
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -305,9 +306,11 @@ def why_not(call: Call, error: Exception) -> str:
             size = sum(len(text.encode()) for text in (*call.words, *call.variables.values()))
             return f"its arguments and environment ({size} bytes) exceed the kernel's limit"
         case errno.EMFILE | errno.ENFILE:
-            return "too many open files (raise LimitNOFILE= in systemd, or ulimit -n)"
+            return f"too many open files ({Remedy.OPEN_FILES})"
         case errno.EAGAIN | errno.ENOMEM:
-            return f"{error.strerror} (too many processes, TasksMax=, or out of memory)"
+            return (
+                f"{error.strerror} (too many processes, {Remedy.PROCESS_LIMIT}, or out of memory)"
+            )
         case _:
             return f"{path}: {error.strerror}"
 

@@ -12,6 +12,7 @@ import pwd
 import shutil
 from pathlib import Path
 
+from flip.container import Remedy
 from flip.errors import HookNotFound, NoExitStatus
 from flip.programs.call import DEFAULT_PATH
 from flip.subprocesses import run_command
@@ -45,9 +46,8 @@ def launcher(user: str, program: Path) -> tuple[str, ...]:
         )
     if trial.returncode:
         raise HookNotFound(
-            f"{program} is to run as {user}, but user {os.geteuid()} may not change users. To let"
-            " flip's service do that, run 'flip allow --script-users' as root, and then"
-            " 'systemctl restart flip'."
+            f"{program} is to run as {user}, but user {os.geteuid()} may not change users."
+            f" {Remedy.SCRIPT_USERS}."
         )
     return words
 

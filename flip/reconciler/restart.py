@@ -19,6 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.config import System
+from flip.container import Remedy
 from flip.errors import CannotRestart
 from flip.exclusive.lease import RENEWALS, LeaseTerms, majority
 from flip.journal.journal import Journal
@@ -491,7 +492,7 @@ class GracefulRestart:
         if loss is not None:
             raise CannotRestart(
                 f"A served resource would be lost: {loss}. Correct that first, or accept the"
-                " interruption and restart the service, for example with 'systemctl restart flip'."
+                f" interruption and restart the service, for example with {Remedy.RESTART}."
             )
 
     def _refuse_halted(self, released: Collection[str]) -> None:

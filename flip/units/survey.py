@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from flip.config import System
+from flip.container import Remedy
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import RESTART_RULES, STATE, Unit
 from flip.unit_names import instance, is_template
@@ -25,8 +26,7 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
                 faultless = [name for name in system.units if name not in faults]
                 faults |= _denials(systemd, system, faultless)
     except SystemdUnavailable as error:
-        remedy = 'Check systemd and D-Bus; without them, replace "units" with hooks'
-        fault = UnitFault(f"systemd cannot be queried: {error.details}", remedy)
+        fault = UnitFault(f"systemd cannot be queried: {error.details}", str(Remedy.SYSTEMD))
         return Survey(dict.fromkeys(names, fault), running=None)
     running = frozenset(name for name, unit in units.items() if not unit.stopped)
     return Survey(faults, running, restarting=_restarting(units))

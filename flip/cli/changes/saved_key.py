@@ -19,6 +19,7 @@ from flip.cli.installation.private_files import Account
 from flip.config.loading import read_document
 from flip.config.parsing.encoding import plain
 from flip.config.sections import key_file
+from flip.container import Remedy, in_container
 from flip.errors import NotWritten
 
 _SEPARATORS = re.compile(r"[\s:,]*")
@@ -51,7 +52,8 @@ def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | 
     except ValueError as error:
         raise NotWritten(f"Cannot save the key for {file}: {error}.") from None
     except OSError as error:
-        advice = "; use sudo" if isinstance(error, PermissionError) else ""
+        has_remedy = isinstance(error, PermissionError) or in_container()
+        advice = f"; {Remedy.WRITE_FILE}" if has_remedy else ""
         raise NotWritten(f"Cannot save the key for {file}: {error}{advice}.") from error
     return path
 

@@ -19,6 +19,7 @@ from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import shown, suggestion
 from flip.config.quorum import nodes_needed
+from flip.container import Remedy
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION, ControlUnavailable, RequestRefused
 from flip.plurals import portion, quantity
@@ -195,7 +196,7 @@ def _why_no_node(path: str) -> str:
     if forbidden := forbidden_socket(path):
         return (
             f"This user may not open {forbidden}, so a node there cannot be asked. Run this"
-            " command as the node's user, or with sudo."
+            f" command {Remedy.NODE_USER}."
         )
     return "No node with this configuration answers on this host."
 

@@ -25,6 +25,7 @@ from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.config.validation.insecure_keys import published_key_note
+from flip.container import Remedy
 from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
 from flip.plurals import portion
 from flip.process import realtime
@@ -109,7 +110,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     except OSError as error:
         where = ("bind",) if config.bind else ("servers", config.id, "ip")
         message = f"cannot bind {address} here ({error.strerror}); the node's host must have it"
-        yield ValidationIssue(where, message)
+        yield ValidationIssue(where, f"{message}{Remedy.HOST_NETWORK}")
     else:  # this is the node's host, so its interfaces and routes matter
         yield from _vip_problems(config)
         yield from _exposed_routes(config)

@@ -26,6 +26,7 @@ from flip.config import Config, paths
 from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.settings import PORT
+from flip.container import START_ADVICE, Remedy, in_container
 from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
 from flip.escaping import escape_line
 
@@ -140,7 +141,8 @@ def run(args: argparse.Namespace) -> int:
     _report(config, key_file, remarks)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
-        print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
+        hosts = ", ".join(others)
+        print(f"\nRun this on {hosts}{Remedy.INVITED} (it contains the key):", file=sys.stderr)
         print(command(args.directory, settings, key), flush=True)
     print_port_advice(config, for_cutover=is_imported)
     allow_service(config)  # last, so that the invitation is printed even if this fails
@@ -203,6 +205,8 @@ def allow_service(config: Config) -> None:
 
     :raises NotAllowed: some permissions are not in effect.
     """
+    if in_container():
+        return  # it has no service, and the configuration's warnings say so
     if _has_script_users(config):
         allow_script_users(config)
     _allow_units(config)
@@ -251,6 +255,10 @@ def _allow_units(config: Config) -> None:
 
 def start_advice(file: Path) -> str:
     """Return the instructions for starting the node that a new file configures."""
+    if in_container():
+        is_default = file.absolute() == paths.SYSTEM_FILE
+        mount = "" if is_default else f"\nThe node needs {file} mounted as {paths.SYSTEM_FILE}."
+        return f"{START_ADVICE}{mount}"
     if file.absolute() != paths.SYSTEM_FILE:
         return f"Start the node:\n  twistd -n flip -c {shlex.quote(str(file))}"
     setup = "flip setup && " if private_files.service_group() is None else ""
@@ -319,6 +327,7 @@ def _validated(file: Path, settings: Settings, key: str) -> Config:
     :raises UnusableOption: this host is not exactly one of the nodes.
     """
     remedy = "run this command on one of the nodes, or correct the --node options"
+    remedy += str(Remedy.HOST_NETWORK)
     try:
         id = identify(settings["servers"])
     except UnidentifiedHost as error:
@@ -445,8 +454,8 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
         ) from error
     except OSError as error:
         raise NotWritten(
-            f"Cannot write to {config.path.parent} ({error.strerror}); use sudo, or choose another"
-            " directory with --directory."
+            f"Cannot write to {config.path.parent} ({error.strerror}); {Remedy.WRITE_FILE}, or"
+            " choose another directory with --directory."
         ) from error
 
 

@@ -18,6 +18,7 @@ from typing import Any
 from flip.config.locations import JsonPath, shown
 from flip.config.sections.exclusive import FENCED_LEASE
 from flip.config.settings import PORT
+from flip.container import Remedy
 from flip.errors import UnusableOption
 from flip.escaping import escape_line
 from flip.guard import device
@@ -251,7 +252,7 @@ def _detect_interface(vip: str) -> str:
     )
     raise UnusableOption(
         f"on this host, {subject} in the subnet of {vip}; check the address, or specify"
-        " --interface NAME"
+        f" --interface NAME{Remedy.HOST_NETWORK}"
     )
 
 
@@ -265,7 +266,7 @@ def _detect_gateway(cluster_ips: Collection[str]) -> str:
     raise UnusableOption(
         "two nodes need a witness as a tiebreaker, and this host has no default gateway outside the"
         " cluster; specify an address that both nodes can ping with --witness IP, or add a third"
-        " node"
+        f" node{Remedy.HOST_NETWORK}"
     )
 
 

@@ -16,6 +16,8 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Any, BinaryIO
 
+from flip.container import Remedy
+
 MARK = b"flipjoin"  # prefix of every invitation
 HEAD = 8  # header bytes (13 characters): payload length and checksum
 LONGEST = 100_000  # characters of input searched for an invitation
@@ -39,7 +41,7 @@ def read(lines: Iterable[bytes]) -> Any:
     :raises ValueError: there is no valid invitation; the message gives the reason.
     """
     text = b""
-    problem = ValueError("the input contains no invitation")
+    problem = ValueError(f"the input contains no invitation{Remedy.PASS_INPUT}")
     for line in lines:
         letters = line.lower().translate(None, _IGNORED_BYTES)
         if not letters:

@@ -17,6 +17,7 @@ from flip.cli.installation.init import start_advice
 from flip.config import paths
 from flip.config.loading import load
 from flip.config.sections import key_file
+from flip.container import Remedy
 from flip.errors import FlipError
 
 FAILED = 1
@@ -70,7 +71,7 @@ def run(args: argparse.Namespace) -> int:
         return FAILED
     except OSError as error:
         print(
-            f"flip join: cannot write {path} ({error.strerror}); use sudo, or choose"
+            f"flip join: cannot write {path} ({error.strerror}); {Remedy.WRITE_FILE}, or choose"
             " another file with -c",
             file=sys.stderr,
         )

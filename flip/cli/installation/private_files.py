@@ -14,6 +14,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.container import lacks_volume
 from flip.service_files import ACCOUNT as ACCOUNT
 
 # The modes that go with the owner root and the service's group.
@@ -48,9 +49,11 @@ def create(files: Mapping[Path, str]) -> None:
     """Create all files and their directory, or none. Skip those that already have their content.
 
     :raises FileExistsError: a file exists with different content.
-    :raises OSError: a file cannot be written.
+    :raises OSError: a file cannot be written, or would be lost with flip's container.
     """
     missing = {path: text for path, text in files.items() if not has_content(path, text)}
+    if any(map(lacks_volume, missing)):
+        raise OSError(errno.EROFS, "not on a volume, so it would be lost with this container")
     for path in filter(os.path.lexists, missing):
         raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), str(path))
     group = service_group()

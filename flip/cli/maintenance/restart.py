@@ -17,6 +17,7 @@ from typing import Any
 from flip.alarms import AlarmCode
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
+from flip.container import Remedy
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
 from flip.process.lineage import Lineage
@@ -62,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
             raise
         print(
             "The running version does not support 'flip restart'. Restart its service instead, for"
-            " example with 'systemctl restart flip'.",
+            f" example with {Remedy.RESTART}.",
             file=sys.stderr,
         )
         return UNSUPPORTED

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from flip.config.locations import JsonPath, ValidationIssue, is_text, place
 from flip.config.parsing.encoding import UndecodableFile, decode, plain
+from flip.container import Remedy
 
 if TYPE_CHECKING:
     from flip.config.values import Problem
@@ -54,11 +55,11 @@ def read(path: str | int) -> Document:
             mode = os.fstat(file.fileno()).st_mode
             content = file.read(MAX_SIZE + 1)
     except FileNotFoundError:
-        _fail("no such file; specify the configuration file with -c FILE")
+        _fail(f"no such file; {Remedy.NO_FILE}")
     except IsADirectoryError:
-        _fail("is a directory; specify the configuration file in it")
+        _fail(f"is a directory; {Remedy.DIRECTORY_FOR_FILE}")
     except PermissionError:
-        _fail(f"permission denied for user {os.geteuid()}; use sudo, or give this user access")
+        _fail(f"permission denied for user {os.geteuid()}; {Remedy.READ_FILE}")
     except (OSError, ValueError) as error:
         _fail(f"cannot be read: {_reason(error)}")
     if len(content) > MAX_SIZE:

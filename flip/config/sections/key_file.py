@@ -10,6 +10,7 @@ from pathlib import Path
 from flip.config.locations import ValidationIssue, is_text
 from flip.config.parsing.document import Document
 from flip.config.parsing.encoding import UndecodableFile, decode
+from flip.container import Remedy
 
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes
@@ -34,7 +35,7 @@ def with_key(document: Document, directory: Path) -> Document:
     try:
         keys, mode = _read(path)
     except OSError as error:
-        return _failed(document, f"{path}: {error.strerror} (user {os.geteuid()})")
+        return _failed(document, f"{path}: {error.strerror} (user {os.geteuid()}){Remedy.READ_KEY}")
     except (UndecodableFile, ValueError) as error:
         return _failed(document, f"{path}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}

@@ -30,6 +30,7 @@ from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
 from flip.config.validation import (
+    container_warnings,
     data_warnings,
     duration_warnings,
     effect_warnings,
@@ -553,5 +554,6 @@ RULES: tuple[WarningRule, ...] = (
     leases,
     record_size,
     memory,
+    lambda config, host: container_warnings.faults(config),
 )
 FILE_RULES = (parameter_warnings.misplaced, effect_warnings.ineffective)

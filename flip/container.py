@@ -1,0 +1,144 @@
+"""What flip says and checks differently in its own container image.
+
+Only the image's `VARIABLE` marks such a container. The marks of runtimes would not do: a host
+under systemd-nspawn or LXC has them too, and needs the advice for systemd.
+"""
+
+from __future__ import annotations
+
+import enum
+import os
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from pathlib import Path  # slow to import for hooks and the lease watchdog
+
+VARIABLE = "FLIP_CONTAINER"
+MOUNTS = "/proc/self/mounts"
+NO_SYSTEMD = "flip's container cannot control the host's services"
+USE_PACKAGE = "install flip's package on the host instead"
+OWN_FILES = "on the host, make root the owner of the volume and its files"
+
+# The command of docs/guides/containers.md.
+START_ADVICE = """\
+Start the node with 'docker compose up -d', or as follows, with your image and volumes:
+  docker run -d --name flip --restart always --network host \\
+    --read-only --tmpfs /run --tmpfs /tmp \\
+    --cap-drop ALL --cap-add NET_ADMIN --cap-add NET_RAW \\
+    -v flip-config:/etc/flip -v flip-state:/var/lib/flip flip
+An arbiter needs no --cap-add. Podman takes the same options."""
+
+
+def in_container() -> bool:
+    """Return whether this process runs in flip's image."""
+    return os.environ.get(VARIABLE) == "1"
+
+
+class Remedy(enum.Enum):
+    """A part of a message, as a pair of texts: for a host, and for the container.
+
+    `str` returns the text that applies. One that is empty for a host brings its own punctuation.
+    """
+
+    # The service
+    ENABLE = (
+        "systemctl enable --now flip, or twistd -n flip -c FILE",
+        "docker compose up -d, on the host",
+    )
+    START = "'systemctl start flip'", "'docker start flip' on the host"
+    STOP = "'systemctl stop flip'", "'docker stop flip' on the host"
+    RESTART = "'systemctl restart flip'", "'docker restart flip'"
+    HERE = "on this host", "in this container"
+    SEE_SERVICE = (
+        "Run 'systemctl status flip' for details.",
+        "Run commands in the node's own container, with 'docker exec flip flip ...'. If that has"
+        " stopped, see 'docker logs flip'.",
+    )
+
+    INVITED = "", ", in place of the 'flip init ...' of your container command"
+    PASS_INPUT = "", "; a container gets input only with 'docker run -i'"
+
+    # Privileges and limits
+    CAPABILITIES = (
+        "run flip as root, or give its systemd unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW",
+        "start the container with --cap-add NET_ADMIN --cap-add NET_RAW (Compose: cap_add), and"
+        " without --user",
+    )
+    PING = "systemd: AmbientCapabilities=CAP_NET_RAW", "start the container with --cap-add NET_RAW"
+    REALTIME = "systemd: LimitRTPRIO=", "start the container with --ulimit rtprio="
+    OPEN_FILES = (
+        "raise LimitNOFILE= in systemd, or ulimit -n",
+        "raise the container's --ulimit nofile",
+    )
+    PROCESS_LIMIT = "TasksMax=", "--pids-limit"
+    NODE_USER = "as the node's user, or with sudo", "without --user"
+    SEE_NODE = "try sudo", "run this command without --user"
+    SCRIPT_USERS = (
+        "To let flip's service do that, run 'flip allow --script-users' as root, and then"
+        " 'systemctl restart flip'",
+        f'Remove "user", or {USE_PACKAGE}',
+    )
+    SYSTEMD = (
+        'Check systemd and D-Bus; without them, replace "units" with hooks',
+        f'Remove "units", or {USE_PACKAGE}',
+    )
+    WATCHDOG = (
+        ", or the service's sandbox hides it; load a watchdog driver, for example with"
+        " 'modprobe softdog', or set watchdog_device",
+        f" in this container; {USE_PACKAGE}",
+    )
+
+    # Files. Without CAP_DAC_OVERRIDE, the container's root cannot use those of other users.
+    NO_FILE = (
+        "specify the configuration file with -c FILE",
+        "mount the configuration's volume at /etc/flip. For a new node, first run the image with"
+        " that volume and 'flip init' or 'flip join'",
+    )
+    DIRECTORY_FOR_FILE = (
+        "specify the configuration file in it",
+        "Docker creates one if a mounted file is missing on the host. Remove it, and mount the"
+        " configuration's volume at /etc/flip",
+    )
+    READ_FILE = "use sudo, or give this user access", OWN_FILES
+    READ_KEY = "", "; it must be on a mounted volume, and belong to root"
+    WRITE_FILE = "use sudo", "mount a writable volume that belongs to root there"
+    WRITE_STATE = (
+        "make the directory and its files writable for this user (chown)",
+        "mount a writable volume that belongs to root at /var/lib/flip",
+    )
+    STATE_MOUNT = "", "; mount a writable volume that belongs to root at /var/lib/flip"
+    CONTROL_MOUNT = "", "; start the container with --tmpfs /run"
+    CONTROL = (
+        'Set "control" in the configuration to a path of at most 100 bytes in a directory that'
+        " this user can write to",
+        'Start the container with --tmpfs /run (Compose: tmpfs), and leave "control" unset',
+    )
+
+    # The network
+    HOST_NETWORK = (
+        "",
+        ". A container sees the host's addresses only with --network host (Compose: network_mode)",
+    )
+    BIND = (
+        "Behind NAT or in a container, set bind",
+        "Start the container with --network host (Compose: network_mode); behind NAT, set bind",
+    )
+
+    def __str__(self) -> str:
+        for_host, for_container = self.value
+        return str(for_container if in_container() else for_host)
+
+
+def lacks_volume(path: Path) -> bool:
+    """Return whether a path, which need not exist, is on the container's own file system."""
+    if not in_container():
+        return False
+    real = path / os.path.realpath(path)  # `Path.resolve` would raise for a loop of links
+    below_root = (real, *real.parents)[:-1]
+    return _mount_points().isdisjoint(map(str, below_root))
+
+
+def _mount_points() -> set[str]:
+    """Return all mount points; `os.path.ismount` misses a bind mount within one file system."""
+    with open(MOUNTS, errors="replace") as lines:
+        return {line.split()[1].replace(r"\040", " ") for line in lines}
