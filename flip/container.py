@@ -55,7 +55,7 @@ class Remedy(enum.Enum):
         " stopped, see 'docker logs flip'.",
     )
 
-    INVITED = "", ", in place of the 'flip init ...' of your container command"
+    INVITED = "", " in a container like this one, after the image's name"
     PASS_INPUT = "", "; a container gets input only with 'docker run -i'"
 
     # Privileges and limits

@@ -142,6 +142,14 @@ class InstallationTests(ContainerCase):
         self.gateways = []
         self.assert_says(INIT, 2, "--network host")
 
+    def test_imported_cluster_starts_without_a_cutover(self):
+        self.flip(*INIT.split())
+        content = invitation.read([self.out.getvalue().encode()])
+        line = invitation.write(content | {"comments": [[["servers"], "imported"]]})
+        paths.SYSTEM_FILE.unlink()
+        self.assert_says(f"init --from {line}", 0, "stop and disable the old daemon")
+        assert_that(self.err.getvalue(), not_(contains_string("2201")))
+
     def test_init_warns_of_units(self):
         self.assert_says(f"{INIT} --unit a.service", 0, "package")
 

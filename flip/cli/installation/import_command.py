@@ -12,6 +12,7 @@ from flip.cli.help_text import add_command
 from flip.cli.installation import init
 from flip.cli.installation.keygen import new_key
 from flip.config import paths
+from flip.container import Remedy
 from flip.errors import UnusableOption
 
 if TYPE_CHECKING:
@@ -110,7 +111,8 @@ def run(args: argparse.Namespace) -> int:
     if args.script_users and not needs_script_users:
         print("No script needs --script-users, so flip keeps its sandbox.", file=sys.stderr)
     if others := [id for id in cluster.settings["servers"] if id != cluster.here]:
-        print(f"\nRun this on {', '.join(others)} (it contains the key):", file=sys.stderr)
+        hosts = ", ".join(others)
+        print(f"\nRun this on {hosts}{Remedy.INVITED} (it contains the key):", file=sys.stderr)
         # If this host is no node, --directory says nothing about the directory on the nodes.
         directory = args.directory if cluster.here else paths.SYSTEM_FILE.parent
         line = init.command(
@@ -120,7 +122,7 @@ def run(args: argparse.Namespace) -> int:
     if cluster.here:
         init.print_port_advice(cluster.config, for_cutover=True)
         init.allow_service(cluster.config)
-    print(f"\n{init.CUTOVER_ADVICE}", file=sys.stderr)
+    print(f"\n{init.migration_advice(file)}", file=sys.stderr)
     return 0
 
 

@@ -146,7 +146,7 @@ def run(args: argparse.Namespace) -> int:
         print(command(args.directory, settings, key), flush=True)
     print_port_advice(config, for_cutover=is_imported)
     allow_service(config)  # last, so that the invitation is printed even if this fails
-    print(f"\n{CUTOVER_ADVICE if is_imported else start_advice(file)}", file=sys.stderr)
+    print(f"\n{migration_advice(file) if is_imported else start_advice(file)}", file=sys.stderr)
     return 0
 
 
@@ -155,7 +155,8 @@ def print_port_advice(config: Config, *, for_cutover: bool) -> None:
     from flip.cli.installation.cutover import default_port
 
     peer_ips = [server.ip for id, server in config.servers.items() if id != config.id]
-    cutover_port = default_port(config.servers.values()) if for_cutover else None
+    has_cutover = for_cutover and not in_container()
+    cutover_port = default_port(config.servers.values()) if has_cutover else None
     if advice := open_port.advice(config.me.ip, config.me.port, peer_ips, cutover_port):
         print(f"\n{advice}", file=sys.stderr)
 
@@ -263,6 +264,16 @@ def start_advice(file: Path) -> str:
         return f"Start the node:\n  twistd -n flip -c {shlex.quote(str(file))}"
     setup = "flip setup && " if private_files.service_group() is None else ""
     return f"Start the node:\n  {setup}systemctl enable --now flip"
+
+
+def migration_advice(file: Path) -> str:
+    """Return the instructions for replacing the daemon from which a new file was imported."""
+    if not in_container():
+        return CUTOVER_ADVICE
+    return (
+        "A container cannot run 'flip cutover'. First stop and disable the old daemon on all\n"
+        f"hosts, which interrupts the VIPs.\n{start_advice(file)}"
+    )
 
 
 def earlier_key(key_file: Path, file: Path, text: str) -> str | None:
