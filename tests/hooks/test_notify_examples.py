@@ -89,6 +89,12 @@ class NotifyExampleTests(SynchronousTestCase):
             lines = self.calls("bgp_route", kind, "me", target)
             assert_that([line.split(" -c ")[-1] for line in lines], equal_to(gone))
 
+    def test_conntrackd_keeps_its_cache_for_the_retry_if_the_commit_fails(self) -> None:
+        (self.directory / "conntrackd").write_text(
+            f'#!/bin/sh\necho "$1" >> "{self.asked}"\n[ "$1" != -c ]\n'
+        )
+        assert_that(self.calls("conntrackd", "taken", "flip1", "me", status=1), equal_to(["-c"]))
+
     def test_conntrackd_commits_on_the_new_owner_and_resyncs_on_the_old(self) -> None:
         assert_that(
             self.calls("conntrackd", "taken", "flip1", "me"), equal_to(["-c", "-f", "-R", "-B"])
