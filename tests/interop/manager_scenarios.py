@@ -6,7 +6,7 @@
 import time
 from contextlib import contextmanager
 
-from hamcrest import assert_that, empty, not_
+from hamcrest import assert_that, contains_string, empty, not_
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.demo.scenario import IDS
@@ -121,6 +121,12 @@ class SentinelTests(Scenarios, SynchronousTestCase):
         self.first.await_log("CONFIG REWRITE executed")  # on Sentinel's first command
         self.first.await_promotion_recorded()
         self.lab.await_problem("primary-barred", A)
+
+    def test_switchover_to_a_stalled_replica_ends_and_keeps_the_primary(self):
+        with self.measured("switchover timed out", self.first), self.second.slow():
+            self.writer.await_write()
+            printed = self.first.switch_over(self.second)
+        assert_that(printed, contains_string("role:master"))
 
     def test_forced_failover_leaves_the_vip_until_sentinel_demotes_the_owner(self):
         with self.measured("SENTINEL FAILOVER alone", self.second, lossless=False):

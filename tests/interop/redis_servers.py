@@ -9,7 +9,6 @@ from tests.interop.database import MAX_CONNECTIONS, Database
 from tests.interop.primary_lab import ARBITER, A, guide_block
 
 SETTINGS = f"""
-protected-mode no
 maxclients {MAX_CONNECTIONS}
 repl-diskless-sync-delay 0
 enable-debug-command local
@@ -163,7 +162,7 @@ class SentinelRedis(Redis):
         self.wait(lambda: self.sentinel.query("sentinel", "failover", "db") == "OK", "a failover")
 
     def switch_over(self, successor):
-        self.host.run("sh", "-ec", guide_block("redis-cli"))
+        return self.host.run("timeout", "25", "sh", "-ec", guide_block("redis-cli")).stdout
 
     @contextmanager
     def manager_killed(self):

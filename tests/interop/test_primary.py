@@ -19,8 +19,8 @@ class PrimaryTests(SynchronousTestCase):
         self.writer = Writer(self.lab)
         return self.lab.databases.values()
 
-    def assert_survives(self, fault, role):
-        """Assert that A keeps the VIP through a fault, during which it reports this role."""
+    def assert_survives(self, fault, role, alarm=None):
+        """Assert that A keeps the VIP through a fault, during which it reports a role and alarm."""
         lab = self.lab
         with lab.kept_by(A):
             with fault():
@@ -28,6 +28,8 @@ class PrimaryTests(SynchronousTestCase):
                     lab.await_problem("primary-silent", *IDS)
                 else:
                     lab.await_probes(A)
+                if alarm:
+                    lab.await_problem(alarm, *IDS)
                 lab.await_role(A, role)
             lab.await_healthy(A)
             self.writer.await_write()
@@ -63,8 +65,9 @@ class PrimaryTests(SynchronousTestCase):
         first, second = self.begin(Patroni)
         for fault in (first.slow, first.manager_killed):
             self.assert_survives(fault, "unknown")
-        for fault in (first.full, first.refusing_logins, first.loading):
+        for fault in (first.full, first.refusing_logins):
             self.assert_survives(fault, "primary")
+        self.assert_survives(first.loading, "primary", "service-down")
         with self.lab.kept_by(A):
             first.restart()
             self.writer.await_write()
