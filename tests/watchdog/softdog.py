@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -16,6 +17,8 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
+
+from tests import manual
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SYSFS = Path("/sys/class/watchdog/watchdog0")
@@ -52,11 +55,24 @@ def attribute(name: str) -> str:
     return (SYSFS / name).read_text().strip()
 
 
+def load_denied_driver() -> None:
+    """Put softdog on a deny list, as Ubuntu does, and load it with the command of the guide."""
+    deny_list = Path("/run/modprobe.d/deny.conf")
+    deny_list.parent.mkdir(exist_ok=True)
+    deny_list.write_text("blacklist softdog\n")
+    subprocess.run(["/sbin/modprobe", "--use-blacklist", "softdog"], check=True, timeout=LIMIT)
+    assert not SYSFS.exists()
+    code = "".join(manual.blocks("guides/split-brain.md", "Fencing with"))
+    (command,) = re.findall(r"^ExecStart=(.*)", code, re.M)
+    subprocess.run(command.split(), check=True, timeout=LIMIT)
+    assert SYSFS.exists()
+
+
 def inside(caller: str) -> int:
     """Run one node with a fenced system."""
     if caller == boot_id() or len(caller) != len(boot_id()) or SYSFS.exists():
         sys.exit("refusing to run: this is not a guest without a watchdog device of its own")
-    subprocess.run(["/usr/sbin/modprobe", "softdog"], check=True, timeout=LIMIT)
+    load_denied_driver()
     root = Path(tempfile.mkdtemp(dir="/run"))
     file, served, log = root / "flip.json", root / "served", root / "log"
     system = {"type": "failover", "data": ["db"], "exclusive": True, "fence": "watchdog"}
