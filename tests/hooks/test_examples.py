@@ -66,10 +66,12 @@ class ExampleTests(SynchronousTestCase):
             path = self.directory / name
             path.write_text(f"#!/bin/sh\n{script}\n")
             path.chmod(0o755)
-        for event in ("alive", "down", "other"):
+        for event in ("alive", "down", "check", "other"):
             status = self.run_hook("systemd_unit", event, "emea/3", {}).returncode
             assert_that(status, equal_to(2 if event == "other" else 5))
         assert_that(
-            (self.directory / "asked").read_text(),
-            equal_to("start -- worker@emea-3.service\nstop -- worker@emea-3.service\n"),
+            (self.directory / "asked").read_text().splitlines(),
+            equal_to(
+                [f"{verb} -- worker@emea-3.service" for verb in ("start", "stop", "is-active")]
+            ),
         )

@@ -73,13 +73,15 @@ class ClusterCase(SynchronousTestCase):
             host.run(line)
         return init, line
 
-    def set_up_worker(self, down=None, **settings):
+    def set_up_worker(self, down=None, *, verified=False, **settings):
         """Set up a cluster with one VIP, and one unit that the systemd_unit hook runs."""
         self.boot(3)
         self.everywhere(INSTALL)
         hook = f"{EXAMPLES}/hooks/systemd_unit"
         address = {"provider": "address", "config": {"interface": "eth0"}, "data": VIPS[:1]}
         worker = {"alive": hook, "down": down or hook, "data": ["job"]}
+        if verified:
+            worker |= {"verify": hook, "check_interval": 2000}
         if "hook_timeout" in settings:  # it would lengthen the lease of the address
             worker["hook_timeout"] = settings.pop("hook_timeout")
         systems = {"ip": address, "worker": worker}

@@ -1,5 +1,6 @@
 """Installation, restarts, upgrades and removal, as an administrator and a client see them."""
 
+import subprocess
 import time
 from itertools import pairwise
 
@@ -13,6 +14,7 @@ from hamcrest import (
     less_than,
 )
 
+from tests import manual
 from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import GATEWAY, output
@@ -25,6 +27,8 @@ HANDOVER = 1.0  # less than any failure detection
 GRACE = 10.0  # for which peers wait for a restarting node
 FAILOVER = 5.0
 FAILING_DOWN = "test ! -e /run/broken && systemctl stop worker@job"
+JOB = "worker@job.service"
+WEB_SERVER = "[Service]\nExecStart=\nExecStart=python3 -m http.server --directory /srv 80\n"
 SINGLE_NODE = '{"key": "%s", "servers": {"only": {"ip": "192.0.2.1"}}, "cluster": {"system": {}}}'
 
 
@@ -53,6 +57,54 @@ class SetUpTests(ClusterCase):
         pings.stop()
         report(f"power lost: {pings}")
         assert_that(pings.outage, less_than(FAILOVER))
+
+    def test_guides_unit_loads_softdog_now_and_early_in_every_boot(self):
+        """These hosts cannot load modules; `tests.watchdog.softdog` runs the real command."""
+        self.boot(1)
+        (host,) = self.hosts
+        stub = "#!/bin/sh\necho $* $(systemctl is-active basic.target) >> /mnt/loaded\n"
+        host.write("/sbin/modprobe", stub)
+        host.run("chmod +x /sbin/modprobe")
+        _, script, *_ = manual.blocks("guides/split-brain.md", "Fencing with")
+        host.run(script)
+        host.shut_down("reboot")
+        host.power_on()
+        host.wait_until_booted()
+        calls = host.run("grep softdog /mnt/loaded").splitlines()
+        assert_that(calls, equal_to(["softdog active", "softdog inactive"]))
+
+
+class UnitHookTests(ClusterCase):
+    """The example hook systemd_unit, with its polkit rule and a web server."""
+
+    def wait_for_page(self):
+        """Wait until the client gets a page through the VIP."""
+        curl = ["curl", "-sf", "--noproxy", "*", "--max-time", "1", f"http://{VIPS[0]}/"]
+        wait_until(
+            lambda: self.network.spawn(*curl, stdout=subprocess.DEVNULL).wait() == 0,
+            "the web server answers",
+            interval=0.2,
+        )
+
+    def test_service_survives_restarts_and_a_crash_and_still_moves(self):
+        self.set_up_worker(verified=True)
+        wait_until(lambda: self.workers() == self.holders(VIPS[0]) != [], "one host has both")
+        (owner,) = self.workers()
+        assert_that((owner.unit("User"), owner.unit("ProtectSystem")), equal_to(("flip", "strict")))
+        for host in self.hosts:
+            host.write(f"/etc/systemd/system/{JOB}.d/web.conf", WEB_SERVER)
+        self.everywhere("systemctl daemon-reload; systemctl restart polkit")
+        for verb in ("restart", "kill --signal=KILL"):
+            began = time.monotonic()
+            owner.run(f"systemctl {verb} {JOB}")
+            self.wait_for_page()
+            report(f"{verb}: no page for {time.monotonic() - began:.1f} s")
+            self.wait_until_healthy()
+            assert_that(self.workers(), equal_to([owner]))
+        owner.run("flip drain --wait")
+        self.wait_for_failover(owner, VIPS[:1])
+        self.wait_for_page()
+        assert_that(self.workers(), equal_to(self.holders(VIPS[0])))
 
 
 class RestartTests(ClusterCase):
