@@ -93,7 +93,8 @@ COMMON_DIFFERENCES = (
     ),
     ReportNote(
         "addresses",
-        "A handover resets the TCP connections to an address, so that clients reconnect at once.",
+        "A handover resets the TCP connections to an address, so that clients reconnect at once."
+        " Forwarded connections, as to ports that Docker publishes by DNAT, get no reset.",
     ),
 )
 

@@ -162,7 +162,7 @@ SHARED = (
         FLAG,
         True,
         "Whether flip resets a VIP's TCP connections at a planned move, so that clients"
-        " reconnect immediately.",
+        " reconnect immediately. Forwarded connections, as with DNAT, are not reset.",
     ),
     Setting(
         "unwatched_links",
