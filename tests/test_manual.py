@@ -42,7 +42,8 @@ class ManualTests(SynchronousTestCase):
         assert_that(PROCEDURES.keys() - followed, empty())
 
     def test_services_guide_has_the_sections_that_its_scenarios_read(self):
-        headings = re.findall(r'guide\("(.*?)"\)', _source("database.py", "services.py"))
+        scenarios = _source("database.py", "database_upgrades.py", "services.py")
+        headings = re.findall(r'guide\("(.*?)"\)', scenarios)
         assert_that(headings, is_not(empty()))
         for heading in headings:
             assert_that(manual.blocks("guides/services.md", heading), is_not(empty()), heading)

@@ -126,9 +126,9 @@ class Rows:
 class DatabaseCase(ClusterCase):
     """A test with three hosts that are set up by the commands of the guide."""
 
-    def set_up_database(self, *, fenced=True):
-        """Follow the recipe, and start the client."""
-        self.boot(3, ["postgresql"])
+    def set_up_database(self, *, fenced=True, trees=()):
+        """Follow the recipe, and start the client. Any `trees` must have PostgreSQL."""
+        self.boot(3, [] if trees else ["postgresql"], trees)
         (self.network.shared / "disk").mkdir()
         (script,) = guide("Prepare each host")
         self.everywhere(f"cd /mnt\n{script.replace(*DISK).replace('_*.deb', '.deb')}{TRUST}")
