@@ -57,6 +57,11 @@ class AlarmCode(enum.StrEnum):
         WARNING,
         "Check that this node can ping the witness",
     )
+    WITNESS_DEPENDENT = (
+        "witness-dependent",
+        WARNING,
+        "Choose a witness that each node reaches without a VIP or its peer",
+    )
     DUPLICATE_ID = "duplicate-id", WARNING, "Give every node its own ID and address"
     SERVER_ADDRESS_MISSING = (
         "server-address-missing",

@@ -29,7 +29,7 @@ from flip.consensus.host import HostAccess
 from flip.journal.disk import Disk
 from flip.journal.journal import Journal
 from flip.journal.writer import Background
-from flip.kernel.interface import Kernel
+from flip.kernel.interface import Kernel, RouteLookup
 from flip.membership.witness import Echo
 from flip.node import Node
 from flip.programs.runner import HookProcesses
@@ -68,6 +68,7 @@ class NodeEnvironment:
     :ivar before_switch: waits until `switching` would not block.
     :ivar prober: makes the object that runs the health checks of a configuration.
     :ivar echo: makes the pinger for the witnesses.
+    :ivar route_lookup: returns the host's route to a witness.
     """
 
     reactor: Any
@@ -91,6 +92,7 @@ class NodeEnvironment:
     unit_query: UnitQuery | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
+    route_lookup: RouteLookup | None = None
 
 
 class ReconfigurableNode(Node):
@@ -158,6 +160,7 @@ class ReconfigurableNode(Node):
             surveyor=partial(env.in_thread, env.host.units),  # examines the host's systemd units
             crash_source=env.crash_source,
             unit_query=env.unit_query,
+            route_lookup=env.route_lookup,
         )
 
     @property

@@ -33,6 +33,7 @@ from twisted.python.failure import Failure
 import flip
 from flip import log, volatile
 from flip.addresses.hooked import HookedAddresses
+from flip.addresses.witness_routes import host_route
 from flip.alarms import AlarmCode
 from flip.assembly import NodeEnvironment, ReconfigurableNode
 from flip.checks.probes import Probes
@@ -164,6 +165,7 @@ class Daemon(MultiService):
             before_switch=self._before_switch,
             crash_source=partial(_crash_source, reactor),
             unit_query=_unit_query(reactor),
+            route_lookup=host_route,
         )
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
         extra_commands = self._extra_commands(disk, history, no_restart)

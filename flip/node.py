@@ -10,6 +10,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.addresses.on_demand import OnDemandAddresses
+from flip.addresses.witness_routes import WitnessRoutes
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
@@ -27,7 +28,7 @@ from flip.exclusive.voter_poll import VoterPoll
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.journal.writer import RETRY
-from flip.kernel.interface import Kernel
+from flip.kernel.interface import Kernel, RouteLookup
 from flip.membership.repeat import repeating
 from flip.membership.service import Membership, remembering
 from flip.membership.witness import Echo
@@ -87,6 +88,7 @@ class Node(OrderedService):
     :param surveyor: examines the host's systemd units.
     :param crash_source: makes the listener for units that systemd restarts after a failure.
     :param unit_query: asks systemd which units are active.
+    :param route_lookup: returns the host's route to a witness.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -115,6 +117,7 @@ class Node(OrderedService):
         surveyor: Surveyor | None = None,
         crash_source: CrashSourceFactory | None = None,
         unit_query: UnitQuery | None = None,
+        route_lookup: RouteLookup | None = None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -134,6 +137,7 @@ class Node(OrderedService):
         self._prober = prober
         self._crash_source = crash_source
         self._unit_query = unit_query
+        self._route_lookup = route_lookup
         self._kernel = kernel
         self._has_address = is_local
         self._is_local = is_local or (lambda ip: False)
@@ -484,6 +488,7 @@ class Node(OrderedService):
             consensus=consensus,
             adopted=self._can_adopt(),
             shutdown=self.shutdown,
+            witness_routes=WitnessRoutes(self._route_lookup) if self._route_lookup else None,
         )
 
     def _make_membership(self, birth: int, boot: int, numbers: ClaimNumberSource) -> Membership:

@@ -52,7 +52,8 @@ class HealthTests(SynchronousTestCase):
         assert_that(obstacles(status("check-failed"), DOWN), empty())
 
     def test_setting_that_does_not_work_counts_on_a_new_node_and_in_a_second_run(self):
-        for code in ("witness-unreachable", "sync-failed", "hook-failed", "guard-unavailable"):
+        witness_codes = ("witness-unreachable", "witness-dependent")
+        for code in (*witness_codes, "sync-failed", "hook-failed", "guard-unavailable"):
             for before in (DOWN, status(code)):
                 assert_that(obstacles(status(code), before, "final"), has_length(1), code)
 

@@ -1,7 +1,7 @@
 """Blocking netlink requests, for one-shot programs that run without a reactor.
 
 The hooks and the commands use them. The daemon uses `flip.kernel.netlink.exchange` instead, except
-for `outgoing`. In this package, an interface's `number` is its index.
+for route lookups. In this package, an interface's `number` is its index.
 """
 
 from __future__ import annotations
@@ -16,11 +16,14 @@ from flip.kernel.addressing.device_routes import emptied, read_route, restoring,
 from flip.kernel.addressing.plans import plan
 from flip.kernel.addressing.scope import answers_for_host
 from flip.kernel.addressing.table import Table
-from flip.kernel.interface import AddAddress, RemoveAddress
+from flip.kernel.interface import AddAddress, RemoveAddress, SelectedRoute
 from flip.kernel.netlink.queries import Batch, Listing, NetlinkQuery
 from flip.kernel.netlink.route_messages import (
+    GATEWAY,
     GET_ROUTE,
     INTERFACE,
+    SOURCE,
+    VIA,
     route_attributes,
     route_payload,
 )
@@ -35,6 +38,7 @@ from flip.kernel.netlink.rtnetlink import (
     RequestResult,
     all_addresses,
     all_links,
+    format_ip,
     frame,
     pack,
     read_new_address,
@@ -164,18 +168,41 @@ def listed() -> Table:
 
 def outgoing(sockets: Sockets, ip: str) -> int | None:
     """Return the index of the interface for a destination, or None; Linux answers at once."""
+    fields = _route_to(sockets, ip)
+    return NUMBER.unpack(fields[INTERFACE])[0] if INTERFACE in fields else None
+
+
+def selected_route(sockets: Sockets, ip: str, interface: str | None = None) -> SelectedRoute | None:
+    """Return the route to a destination, or None; Linux answers at once.
+
+    :param interface: considers only its routes. If it has none, IPv4 assumes a direct one.
+    """
+    try:
+        fields = _route_to(sockets, ip, socket.if_nametoindex(interface) if interface else None)
+        if INTERFACE not in fields:
+            return None
+        name = socket.if_indextoname(NUMBER.unpack(fields[INTERFACE])[0])
+    except OSError:  # the interface has just been deleted
+        return None
+    gateway = fields[VIA][2:] if VIA in fields else fields.get(GATEWAY)
+    return SelectedRoute(name, _ip(gateway), _ip(fields.get(SOURCE)))
+
+
+def _route_to(sockets: Sockets, ip: str, number: int | None = None) -> dict[int, memoryview]:
+    """Return the attributes of the route to a destination, optionally through one interface."""
     packed = pack(ip)
-    request = Request(GET_ROUTE, ACK, route_payload(packed, 8 * len(packed), {}))
+    request = Request(GET_ROUTE, ACK, route_payload(packed, 8 * len(packed), {INTERFACE: number}))
     try:
         with BlockingRequests(sockets) as kernel:
-            return next(iter(kernel.listing(request, _interface)), None)
+            return next(iter(kernel.listing(request, route_attributes)), {})
     except AddressError:  # there is no route
+        return {}
+
+
+def _ip(packed: memoryview | None) -> str | None:
+    if packed is None:
         return None
-
-
-def _interface(message: Message) -> int | None:
-    fields = route_attributes(message)
-    return NUMBER.unpack(fields[INTERFACE])[0] if INTERFACE in fields else None
+    return format_ip(socket.AF_INET if len(packed) == 4 else socket.AF_INET6, packed)
 
 
 def table_of(links: Iterable[LinkMessage], addresses: Iterable[AddressMessage]) -> Table:

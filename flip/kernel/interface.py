@@ -218,6 +218,20 @@ class Link(NamedTuple):
     selective: bool = False
 
 
+class SelectedRoute(NamedTuple):
+    """The way that a packet of this host would take, as ``ip route get`` shows it.
+
+    :ivar gateway: None if the destination is on the link.
+    """
+
+    interface: str
+    gateway: str | None = None
+    source: str | None = None
+
+
+RouteLookup = Callable[[str], SelectedRoute | None]  # by destination; None if it has no route
+
+
 def link_problem(name: str, link: Link | None) -> str | None:
     """Return why an interface cannot carry traffic, or None if it can."""
     if link is None:

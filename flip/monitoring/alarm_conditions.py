@@ -28,6 +28,7 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     yield from _configuration(node)
     yield from _eligibility(node)
     yield from _membership(node)
+    yield from _dependent_witnesses(node)
     yield from _releases(node)
     yield from slow_releases.alarms(node.journal, node.config)
     if node.units is not None:
@@ -107,6 +108,18 @@ def _membership(node: NodeParts) -> Iterator[Alarm]:
         if not node.config.witness_counts:
             message = f"no witness responds{detail}; this cluster needs none, and can remove it"
         yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
+
+
+def _dependent_witnesses(node: NodeParts) -> Iterator[Alarm]:
+    witness = node.membership.witness
+    if witness is None or node.witness_routes is None:
+        return
+    dependent = node.witness_routes.dependent(node.config)
+    consequence = "this node cannot take over if its peer fails"
+    if witness.answering() - dependent.keys():
+        consequence = "a failover relies on the other witnesses"
+    for address, cause in dependent.items():
+        yield Alarm(AlarmCode.WITNESS_DEPENDENT, f"{cause}, so {consequence}", address)
 
 
 def _releases(node: NodeParts) -> Iterator[Alarm]:

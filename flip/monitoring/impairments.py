@@ -30,7 +30,6 @@ def impairments(node: NodeParts) -> Impairments:
     """Return this node's current impairments."""
     config = node.config
     membership = node.membership
-    witness = membership.witness
     tracker = membership.quorum_tracker
     voter = node.lease_server.voter
     # A lease voter grants nothing during its hold-down, or while it cannot store its grants.
@@ -47,7 +46,7 @@ def impairments(node: NodeParts) -> Impairments:
         and tracker.reachable.get(id)
     )
     return Impairments(
-        no_witness=witness is not None and witness.missing,
+        no_witness=_lacks_witness(node),
         no_grants=bool(voter.systems) and (withholding or voter.barred()),
         failed_program=hook_failed or node.alarms.has(*PROGRAM_ALARMS),
         defects=defects,
@@ -55,6 +54,19 @@ def impairments(node: NodeParts) -> Impairments:
         indirect=indirect,
         no_voters=node.voter_watch.lacking if node.voter_watch else frozenset(),
     )
+
+
+def _lacks_witness(node: NodeParts) -> bool:
+    """Return whether no witness responds, or none would after the loss of a peer."""
+    witness = node.membership.witness
+    if witness is None:
+        return False
+    reachable = node.membership.quorum_tracker.reachable
+    has_peer = any(reachable.get(id) for id in node.config.servers if id != node.config.id)
+    if witness.missing or node.witness_routes is None or not has_peer:
+        return witness.missing
+    dependent = node.witness_routes.dependent(node.config)
+    return bool(dependent) and all(address in dependent for address in witness.answering())
 
 
 def _defects(node: NodeParts) -> Defects:

@@ -299,7 +299,7 @@ class ClusterOutlook:
         yield from (f"{id} {host.absence}" for id, host in self.hosts.items() if host.absence)
         for id, host in self.running.items():
             if host.impairments.no_witness:
-                yield f"{id} reaches no witness"
+                yield f"{id} reaches no witness by itself"
         yield from self._cuts()
 
     def _voter_causes(self, system: System) -> Iterator[str]:

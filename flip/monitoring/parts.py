@@ -30,6 +30,7 @@ from flip.reconciler.voter_watch import VoterWatch
 if TYPE_CHECKING:
     from flip.addresses.hooked import HookedAddresses
     from flip.addresses.service import AddressService
+    from flip.addresses.witness_routes import WitnessRoutes
 
 
 @dataclass
@@ -49,6 +50,7 @@ class NodeParts:
     :ivar units: finds faulty and stray units.
     :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
     :ivar voter_watch: knows which lease voters this node lacks.
+    :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     """
 
     config: Config
@@ -75,6 +77,7 @@ class NodeParts:
     hooked_addresses: list[HookedAddresses] = field(default_factory=list)
     units: UnitWatch | None = None
     voter_watch: VoterWatch | None = None
+    witness_routes: WitnessRoutes | None = None
 
 
 class RunningNode(Protocol):

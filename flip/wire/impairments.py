@@ -65,7 +65,7 @@ class Defects(NamedTuple):
 class Impairments(NamedTuple):
     """A member's report about itself.
 
-    :ivar no_witness: none of its witnesses responds.
+    :ivar no_witness: none of its witnesses responds, except through a VIP or a peer.
     :ivar no_grants: it is a lease voter, but would not grant a lease now.
     :ivar indirect: the peers that it reaches only through other members.
     :ivar failed_program: a hook or notify script has failed, and has not succeeded since.

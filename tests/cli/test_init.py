@@ -29,6 +29,7 @@ from hamcrest import (
 )
 
 import flip
+from flip.addresses import witness_routes
 from flip.cli.installation import init_settings, invitation
 from flip.config import identity, paths
 from flip.config.loading import from_document, load_cluster, read_document
@@ -58,6 +59,7 @@ class InitTests(CommandCase):
         self.patch(socket, "if_nameindex", lambda: [*enumerate(self.interfaces)])
         self.patch(init_settings, "interfaces_for", lambda ip: self.interfaces)
         self.patch(init_settings, "default_gateways", lambda version: self.gateways)
+        self.patch(witness_routes, "host_route", lambda ip: None)
         self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
         self.move_to("192.0.2.1")
 

@@ -103,6 +103,8 @@ def _warnings(config: Config, *, valid: bool) -> list[Problem]:
 
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each thing that this host lacks to run the node."""
+    from flip.addresses.witness_routes import witness_warnings
+
     address = config.bind or config.me.ip
     try:
         with socket.socket(AF_INET6 if ":" in address else AF_INET) as probe:
@@ -114,6 +116,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     else:  # this is the node's host, so its interfaces and routes matter
         yield from _vip_problems(config)
         yield from _exposed_routes(config)
+        yield from witness_warnings(config)
         yield from unknown_sources(config, is_local)
     yield from missing_permissions(config)
     if missing := realtime.problem(config.realtime):

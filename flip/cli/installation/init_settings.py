@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
+from flip.addresses.witness_routes import needs_vip_source
 from flip.config.locations import JsonPath, shown
 from flip.config.sections.exclusive import FENCED_LEASE
 from flip.config.settings import PORT
@@ -138,7 +139,7 @@ def _read_vips(options: Iterable[str], taken: Collection[str]) -> list[str]:
 def _witnesses(options: list[str] | None, nodes: Mapping[str, str], vips: list[str]) -> list[str]:
     """Return the addresses of the witness, which only a cluster of two nodes has."""
     if len(nodes) == 2:
-        return options or [_detect_gateway([*nodes.values(), *vips])]
+        return options or [_detect_gateway(nodes.values(), vips)]
     if options:
         raise UnusableOption(f"--witness is only for two nodes, not for {len(nodes)}; omit it")
     return []
@@ -256,17 +257,18 @@ def _detect_interface(vip: str) -> str:
     )
 
 
-def _detect_gateway(cluster_ips: Collection[str]) -> str:
-    """Return a default gateway that is not one of the cluster's addresses, in their IP version."""
+def _detect_gateway(node_ips: Iterable[str], vips: Collection[str]) -> str:
+    """Return a default gateway, in an IP version of the cluster, that needs no node or VIP."""
+    cluster_ips = [*node_ips, *vips]
     for version in dict.fromkeys(ip_address(ip).version for ip in cluster_ips):
         for gateway in default_gateways(version):
             without_zone, _, _ = gateway.partition("%")
-            if without_zone not in cluster_ips:
+            if without_zone not in cluster_ips and not needs_vip_source(gateway, vips):
                 return gateway
     raise UnusableOption(
         "two nodes need a witness as a tiebreaker, and this host has no default gateway outside the"
-        " cluster; specify an address that both nodes can ping with --witness IP, or add a third"
-        f" node{Remedy.HOST_NETWORK}"
+        " cluster that it reaches without a VIP; specify an address that each node can ping by"
+        f" itself with --witness IP, or add a third node{Remedy.HOST_NETWORK}"
     )
 
 

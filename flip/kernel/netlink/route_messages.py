@@ -24,6 +24,7 @@ GATEWAY = 5
 METRIC = 6  # RTA_PRIORITY
 SOURCE = 7  # RTA_PREFSRC
 TABLE = 15
+VIA = 18  # a gateway of the other IP version, after two bytes for its address family
 EXPIRES = 23
 ORIGIN = 21  # FRA_PROTOCOL, of a rule
 KERNEL = 2  # the protocol of the routes that come and go with an address or an interface
