@@ -1,6 +1,6 @@
 """Compare flip with keepalived under partial failures, and judge the outages and `flip health`.
 
-Requires root and these programs: apt install keepalived iputils-arping nftables e2fsprogs.
+Requires root and: apt install keepalived iputils-arping iputils-ping nftables e2fsprogs.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from benchmarks.failover.trial import lab_directory
 from flip.errors import ControlUnavailable
 from tests.network.namespaces import unavailable
 
-TOOLS = ("ip", "bridge", "nft", "keepalived", "arping", "fsfreeze", "mkfs.ext4")
+TOOLS = ("ip", "bridge", "nft", "keepalived", "arping", "ping", "fsfreeze", "mkfs.ext4")
 ATTEMPTS = 2
 FAILURES = (
     InvalidTrial,

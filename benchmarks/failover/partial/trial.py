@@ -55,8 +55,9 @@ class PartialTrial:
         directory: Path,
         cancelled: threading.Event,
     ) -> None:
+        factory = scenario.flip if program == "flip" else PROGRAMS[program]
         self._lab = Lab(
-            PROGRAMS[program], directory, len(VIPS), nodes, period=scenario.period, network=TwoLans
+            factory, directory, len(VIPS), nodes, period=scenario.period, network=TwoLans
         )
         self._scenario = scenario
         self._fault = scenario.fault(self._lab)
