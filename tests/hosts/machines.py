@@ -104,10 +104,12 @@ class Network:
     """The bridge and the client. `shared` is a directory that every host mounts at /mnt.
 
     :ivar stem: the name of each host, without its number.
+    :ivar has_second_lan: whether new hosts get an eth1 on bridge1.
     """
 
     def __init__(self, case, packages=(), stem="web"):
         self.stem = stem
+        self.has_second_lan = False
         self.tree = build_tree(packages)
         self.case = case
         self.directory = Path(mkdtemp(prefix="flip-hosts-"))
@@ -121,6 +123,11 @@ class Network:
         case.addCleanup(output, "ip", "netns", "delete", self.name)
         self.ip("link add bridge0 address 02:00:00:00:00:fe up type bridge")
         self.ip(f"address add {GATEWAY}/24 dev bridge0")
+
+    def add_second_lan(self):
+        """Add bridge1, on which the client has no address."""
+        self.ip("link add bridge1 up type bridge")
+        self.has_second_lan = True
 
     def ip(self, arguments):
         """Configure the bridge."""
@@ -158,6 +165,9 @@ class Host:
         self.tree = network.tree
         self.number = number
         self.name = f"{network.stem}{number}"
+        self.ports = [self.name]  # the bridges' ends of eth0 and eth1
+        if network.has_second_lan:
+            self.ports.append(f"{self.name}b")
         self.address = f"192.0.2.{number}"
         self.namespace = f"{network.name}-{self.name}"
         self.hierarchy = Path(output("findmnt", "-nf", "-oTARGET", "-tcgroup2"))
@@ -187,10 +197,11 @@ class Host:
     def power_on(self):
         """Start to boot, with a new network stack."""
         output("ip", "netns", "add", self.namespace)
-        self.network.ip(
-            f"link add {self.name} up master bridge0 type veth"
-            f" peer eth0 address 02:00:00:00:00:{self.number:02x} netns {self.namespace}"
-        )
+        for lan, port in enumerate(self.ports):
+            self.network.ip(
+                f"link add {port} up master bridge{lan} type veth peer eth{lan}"
+                f" address 02:00:00:00:{lan:02x}:{self.number:02x} netns {self.namespace}"
+            )
         self.cgroup.mkdir()
         environment = {
             "PATH": os.environ["PATH"],
@@ -233,14 +244,16 @@ class Host:
 
     def halt(self):
         """Stop the host as `cut_power` does, which must follow. Any thread may call this."""
-        self.network.ip(f"link set {self.name} down")
+        for port in self.ports:
+            self.network.ip(f"link set {port} down")
         (self.cgroup / "cgroup.kill").write_text("1")
 
     def cut_power(self):
         """Unplug the host, so that it sends no last packets, and kill all its processes."""
         if self.nspawn is None:
             return
-        self.network.ip(f"link delete {self.name}")
+        for port in self.ports:
+            self.network.ip(f"link delete {port}")
         (self.cgroup / "cgroup.kill").write_text("1")
         self.nspawn.kill()
         self.nspawn.wait()
@@ -286,11 +299,11 @@ class Host:
         """Return a property of flip.service."""
         return self.run(f"systemctl show --value --property={name} flip.service")
 
-    def addresses(self):
-        """Return the IPv4 addresses of eth0; none while the host is off."""
+    def addresses(self, interface="eth0"):
+        """Return the IPv4 addresses of an interface; none while the host is off."""
         if self.nspawn is None:
             return []
-        line = output("ip", "-n", self.namespace, "-4", "-brief", "address", "show", "eth0")
+        line = output("ip", "-n", self.namespace, "-4", "-brief", "address", "show", interface)
         return [word.partition("/")[0] for word in line.split()[2:]]
 
     def init(self):
