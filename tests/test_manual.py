@@ -48,6 +48,16 @@ class ManualTests(SynchronousTestCase):
         for heading in headings:
             assert_that(manual.blocks("guides/services.md", heading), is_not(empty()), heading)
 
+    def test_gateway_scenario_types_every_block_of_commands(self):
+        page = manual.DOCS / "guides" / "gateway.md"
+        phrases = re.findall(r'self\.type\([\w.]+, f?"(.*?)"', _source("gateway.py"))
+        typed = {
+            proxy_guide.step(phrase.replace("{host.address}", address), page)
+            for phrase in phrases
+            for address in ("192.0.2.1", "192.0.2.2")
+        }
+        assert_that(typed, equal_to({*proxy_guide.steps(page)}))
+
     def test_missing_heading_or_different_commands_are_noticed(self):
         for change in (
             {"heading": "Rotate the tyres"},
