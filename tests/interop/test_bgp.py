@@ -53,7 +53,8 @@ class BgpTests(SynchronousTestCase):
         # All namespaces share one file system, so each vtysh is pointed at its node's socket.
         vtysh = f'exec {shutil.which("vtysh")} --vty_socket "{root}/frr-$FLIP_NODE" "$@"\n'
         tools = os.path.dirname(cluster.hook("vtysh", vtysh))
-        self.program = cluster.hook("bgp", f'PATH="{tools}:$PATH" exec "{EXAMPLE}"\n')
+        environment = f'PATH="{tools}:$PATH" XDG_RUNTIME_DIR="{root}/run"'
+        self.program = cluster.hook("bgp", f'{environment} exec "{EXAMPLE}"\n')
         check = cluster.hook("check", f'! test -e "{root}/unhealthy-$FLIP_NODE"\n')
         cluster.system.clear()
         cluster.system.update(
