@@ -18,6 +18,9 @@ LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tes
 HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installations tests.hosts.upgrades tests.hosts.migration tests.hosts.procedures tests.hosts.proxy tests.hosts.gateway tests.hosts.scripts tests.hosts.units tests.hosts.unit_jobs tests.hosts.unit_hazards tests.hosts.services tests.hosts.database_upgrades tests.hosts.failback tests.hosts.firewalld tests.hosts.older_systemd tests.hosts.ansible
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
+ENGINE ?= $(if $(shell command -v docker),docker,podman)
+IMAGE ?= flip
+IMAGE_VERSION ?= $(shell $(PYTHON) -c 'from flip.version import version; print(version())')
 COUNT ?= 10000
 SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8 9,seeds-from-$(million)000000)
 RUNS ?= 4
@@ -29,7 +32,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
-.PHONY: chaos schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
+.PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -71,6 +74,11 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist
 
+# Podman's default format has no health check.
+image:           ## the container image, with Docker or Podman
+	BUILDAH_FORMAT=docker $(ENGINE) build --tag $(IMAGE) --build-arg VERSION=$(IMAGE_VERSION) \
+		$(IMAGE_BASE:%=--build-arg BASE=%) $(IMAGE_OPTIONS) .
+
 lock: $(STAMP)   ## update the libraries that the Debian package bundles
 	$(BIN)/pip install --quiet --disable-pip-version-check uv
 	$(BIN)/uv pip compile --quiet --upgrade --generate-hashes --no-annotate --python-version 3.11 \
@@ -82,6 +90,9 @@ test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted packag
 
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
 	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
+
+test-container: $(STAMP) deb  ## the container guide (as test-hosts; apt install podman podman-compose runc)
+	PYTHONPATH=. $(BIN)/trial tests.container.guide
 
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways

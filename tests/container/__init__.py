@@ -1,0 +1,1 @@
+"""The container image under Podman: `make test-container`."""

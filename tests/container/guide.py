@@ -1,0 +1,276 @@
+"""docs/guides/containers.md, typed as it is printed, while a client pings the VIP."""
+
+import json
+import re
+from contextlib import contextmanager
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
+
+from flip.config.parsing.document import read
+from tests.container.podman import (
+    BASE_IMAGE,
+    NEWER_VERSION,
+    PodmanHost,
+    built_image,
+    offer,
+    on_builder,
+)
+from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
+from tests.hosts.machines import Network
+from tests.hosts.traffic import Pings
+from tests.manual import DOCS
+from tests.proxy_guide import step
+from tests.required import require
+from tests.waiting import wait_until
+
+VIP = "192.0.2.10"
+HANDOVER = 1.0  # seconds of outage
+FAILOVER = 8.0
+ROUNDS = 3
+NETWORK_CAPABILITIES = (12, 13)  # CAP_NET_ADMIN and CAP_NET_RAW
+HEALTH = "docker exec flip flip health"
+HEALTH_CHECK = "podman healthcheck run flip"
+
+
+def commands(words):
+    """Return the guide's only block of commands with some words."""
+    return step(words, DOCS / "guides" / "containers.md").script
+
+
+INIT = commands("init --node")
+START = commands("--cap-add")
+
+
+def invitation(printed):
+    """Return the line that ``flip init`` prints for the other hosts."""
+    return re.search(r"^flip init --from .*\n", printed, re.M)[0]
+
+
+def process_status(pid):
+    """Return the first word of each field in /proc/PID/status."""
+    return dict(re.findall(r"^(\w+):[ \t]+(\S+)", Path("/proc", pid, "status").read_text(), re.M))
+
+
+class ContainerCase(ClusterCase):
+    """The empty hosts web1 and web2, which have the image."""
+
+    def setUp(self):
+        require("podman", "podman-compose", "runc")
+        offer(built_image("flip:current"))
+        self.lan = Network(self)
+        self.web1 = PodmanHost(self.lan, 1)
+        self.web2 = PodmanHost(self.lan, 2)
+        self.nodes = [self.web1, self.web2]
+
+    def set_up_pair(self, start=START):
+        self.web2.run(commands("init --from"), invitation(self.web1.run(INIT)))
+        for host in self.nodes:
+            host.run(start)
+        self.wait_until_settled()
+
+    def wait_for_success(self, host, script):
+        wait_until(
+            lambda: host.attempt(script).returncode == 0,
+            lambda: f"{host}: {script}: {host.attempt(script).stdout}",
+            interval=1,
+        )
+
+    def wait_for_owner(self, owner):
+        return wait_until(
+            lambda: [host for host in self.nodes if host.has(VIP)] == [owner],
+            f"only {owner} has the VIP",
+            interval=0.1,
+        )
+
+    def wait_until_settled(self):
+        self.wait_for_owner(self.web1)
+        for host in self.nodes:
+            self.wait_for_success(host, HEALTH)
+
+    @contextmanager
+    def outage(self, event, limit):
+        pings = Pings(self.lan, [VIP])
+        yield
+        pings.stop()
+        report(f"{event}: {pings}")
+        assert_that(pings.outage, less_than(limit))
+
+    def kill_owner(self):
+        with self.outage("kill", FAILOVER):
+            self.web1.run("docker kill flip")
+            report(f"only the peer has the VIP after {self.wait_for_owner(self.web2):.1f} s")
+
+    def assert_confined(self, host, capabilities):
+        granted = process_status(host.inspect("State.Pid"))["CapEff"]
+        assert_that(int(granted, 16), equal_to(sum(1 << number for number in capabilities)))
+        written = host.attempt("docker exec flip touch /file")
+        assert_that(written.stdout, contains_string("Read-only"))
+
+
+class PairTests(ContainerCase):
+    """Two nodes and a witness."""
+
+    def test_stop_hands_the_vip_over(self):
+        self.set_up_pair()
+        self.assert_confined(self.web1, NETWORK_CAPABILITIES)
+        assert_that(self.web1.run(commands("flip status")), contains_string(VIP))
+        for _ in range(ROUNDS):
+            with self.outage("stop and start", HANDOVER):
+                self.web1.run("docker stop flip")
+                assert_that(self.web1.inspect("State.ExitCode"), equal_to("0"))
+                self.wait_for_owner(self.web2)
+                self.web1.run("docker start flip")
+                self.wait_until_settled()
+
+    def test_killed_container_leaves_no_vip_behind(self):
+        self.set_up_pair()
+        self.kill_owner()
+        with self.outage("start", HANDOVER):
+            self.web1.run("docker start flip")
+            self.wait_until_settled()
+
+    def test_compose_file_starts_the_same_node(self):
+        self.set_up_pair(commands("compose up"))
+        self.assert_confined(self.web1, NETWORK_CAPABILITIES)
+        self.web1.run(HEALTH_CHECK)
+        self.kill_owner()
+
+    def test_health_check_fails_for_a_frozen_daemon_but_not_for_a_dead_peer(self):
+        self.set_up_pair()
+        self.kill_owner()
+        assert_that(self.web2.attempt(HEALTH).returncode, is_not(0))
+        self.web2.run(HEALTH_CHECK)
+        self.web2.run(f"kill -STOP {self.web2.inspect('State.Pid')}")
+        assert_that(self.web2.attempt(HEALTH_CHECK).stdout, contains_string("unhealthy"))
+
+    def test_newer_image_replaces_both_nodes(self):
+        newer = built_image("flip:newer", f"IMAGE_VERSION={NEWER_VERSION}")
+        self.set_up_pair()
+        offer(newer)
+        for host in self.nodes:
+            with self.outage(f"replacement on {host}", HANDOVER):
+                host.run(commands("docker rm"))
+                host.run(START)
+                self.wait_until_settled()
+            assert_that(host.run("docker exec flip flip version"), contains_string(NEWER_VERSION))
+
+    def test_node_recovers_from_lost_volumes(self):
+        self.set_up_pair()
+        added = "192.0.2.11"
+        self.web2.run(f"docker exec flip flip data add ip {added} --yes")
+        send, receive = commands("ssh web2").removeprefix("ssh web2").strip().split("|")
+        archive = self.lan.shared / "archive"
+        for volumes in ("flip-state", "flip-config", "flip-config flip-state"):
+            with self.outage(f"loss of {volumes}", HANDOVER):
+                self.web1.run(f"docker stop flip; docker rm flip; docker volume rm {volumes}")
+                if "flip-config" in volumes:
+                    self.web2.run(f"{send} > {archive}")
+                    self.web1.run(f"{receive} < {archive}")
+                self.web1.run(START)
+                self.wait_until_settled()
+            assert_that(self.web1.run("docker exec flip flip config"), contains_string(added))
+
+
+class ArbiterTests(ContainerCase):
+    """A third node."""
+
+    def test_arbiter_votes_without_capabilities(self):
+        self.set_up_pair()
+        web3 = PodmanHost(self.lan, 3)
+        self.nodes.append(web3)
+        printed = self.web1.run(commands("flip invite"))
+        web3.run(commands("flip join"), max(printed.split(), key=len) + "\n")
+        web3.run(commands("/tmp --cap-drop"))
+        self.assert_confined(web3, [])
+        self.wait_for_success(web3, "docker logs flip | grep ready:")
+        for host in self.nodes:
+            self.replace_witness(host)
+        self.wait_until_settled()
+        self.kill_owner()
+        self.web2.run("docker kill flip")
+        wait_until(lambda: web3.attempt(HEALTH).returncode == 2, "quorum is lost", interval=1)
+        web3.run(HEALTH_CHECK)
+
+    def replace_witness(self, host):
+        edited = self.lan.shared / "edited.json"
+        edited.write_text(host.run("docker exec flip cat /etc/flip/flip.json"))
+        settings = read(str(edited)).value
+        settings.pop("witness", None)
+        settings["servers"].setdefault("web3", {"ip": "192.0.2.3"})
+        edited.write_text(json.dumps(settings))
+        host.run(f"EDITOR='cp {edited}'\n{commands('flip reload')}")
+
+
+class AdviceTests(ContainerCase):
+    """What an operator reads after leaving out a part of the guide."""
+
+    def assert_refuses(self, script, advice):
+        result = self.web1.attempt(script)
+        assert_that(result.returncode, is_not(0), result.stdout)
+        assert_that(result.stdout, contains_string(advice))
+        assert_that(result.stdout, is_not(contains_string("Traceback")))
+
+    def assert_logs(self, start, advice):
+        def log():
+            return self.web1.run("docker logs flip")
+
+        self.web1.run(start.replace("--restart always", ""))
+        wait_until(lambda: advice in log(), log, interval=1)
+        assert_that(log(), is_not(contains_string("Traceback")))
+        self.web1.run("podman rm --force --time 0 flip")
+
+    def test_init_prints_the_start_command_of_the_guide(self):
+        printed = self.web1.run(INIT)
+        assert_that(" ".join(printed.split()), contains_string(" ".join(START.split())))
+        assert_that(printed, is_not(contains_string("systemctl")))
+
+    def test_missing_file(self):
+        self.assert_logs(START, "flip init")
+
+    def test_missing_volume(self):
+        self.assert_refuses(INIT.replace("-v flip-config:/etc/flip", ""), "volume")
+        self.web1.run(INIT)
+        self.assert_logs(START.replace("-v flip-state:/var/lib/flip", ""), "volume")
+
+    def test_missing_capability(self):
+        self.web1.run(INIT)
+        for option in ("--cap-add NET_ADMIN", "--cap-add NET_RAW"):
+            self.assert_logs(START.replace(option, ""), option)
+
+    def test_missing_host_network(self):
+        option = "--network host"
+        self.assert_refuses(INIT.replace(option, "--network none"), option)
+        self.web1.run(INIT)
+        self.assert_logs(START.replace(option, "--network none"), option)
+
+
+class SizeTests(ContainerCase):
+    """The image against the package."""
+
+    def test_node_needs_at_most_a_tenth_more_memory_than_a_packaged_one(self):
+        for image in (BASE_IMAGE, "flip"):
+            size = on_builder("podman", "image", "inspect", "--format={{.Size}}", image)
+            report(f"{image}: {int(size) / 1e6:.0f} MB")
+        self.set_up_packaged_pair()
+        self.set_up_pair()
+        for contained, packaged in zip(self.nodes, self.hosts, strict=True):
+            (processes,) = packaged.cgroup.glob("**/flip.service/cgroup.procs")
+            expected = self.memory(f"{packaged}, package", processes.read_text().split())
+            _heading, *pids = contained.run("podman top flip hpid").split()
+            assert_that(self.memory(f"{contained}, image", pids), less_than(1.1 * expected))
+            self.memory(f"{contained}, Podman's monitor", [contained.inspect("State.ConmonPid")])
+
+    def set_up_packaged_pair(self):
+        self.boot(2)
+        self.everywhere(INSTALL)
+        first, second = self.hosts
+        second.run(invitation(first.run(INIT.splitlines()[-1])))
+        self.everywhere(ENABLE)
+        self.wait_until_healthy()
+
+    def memory(self, title, pids):
+        """Report and return the resident memory of processes, in MiB."""
+        resident = sum(int(process_status(pid)["VmRSS"]) for pid in pids) / 1024
+        report(f"{title}: {resident:.1f} MiB, processes: {len(pids)}")
+        return resident
