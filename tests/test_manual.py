@@ -68,6 +68,18 @@ class ManualTests(SynchronousTestCase):
             assert_that(calling(commands), raises(AssertionError))
 
 
+class DnsGuideTests(SynchronousTestCase):
+    def test_scenario_types_every_block_of_commands(self):
+        page = manual.DOCS / "guides" / "dns.md"
+        phrases = re.findall(r'self\.type\([\w.]+, f?"(.*?)"', _source("dns.py"))
+        typed = {
+            proxy_guide.step(phrase.replace("{self.resolver}", resolver), page)
+            for phrase in phrases
+            for resolver in ("dnsmasq", "unbound")
+        }
+        assert_that(typed, equal_to({*proxy_guide.steps(page)}))
+
+
 class ProxyGuideTests(SynchronousTestCase):
     def setUp(self):
         self.directory = Path(self.mktemp()).resolve()
