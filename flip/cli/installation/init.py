@@ -110,7 +110,7 @@ def add_directory(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.installation.init_settings import COMMENTS, KEY_FILE, commented, from_options
+    from flip.cli.installation.init_settings import COMMENTS, KEY_FILE, commented
     from flip.programs.hooks import find_hooks
 
     file = args.directory / paths.SYSTEM_FILE.name
@@ -119,7 +119,7 @@ def run(args: argparse.Namespace) -> int:
     imported_comments = None  # set only by an invitation from `flip import`
     try:
         if args.invitation is None:
-            settings = from_options(args)
+            settings = _requested(args, file)
             key = earlier_key(key_file, file, commented(settings)) or new_key()
         else:
             settings, key, imported_comments = _received(args)
@@ -274,6 +274,22 @@ def migration_advice(file: Path) -> str:
         "A container cannot run 'flip cutover'. First stop and disable the old daemon on all\n"
         f"hosts, which interrupts the VIPs.\n{start_advice(file)}"
     )
+
+
+def _requested(args: argparse.Namespace, file: Path) -> Settings:
+    """Return the settings for the options; a command that is repeated after an upgrade succeeds."""
+    from flip.cli.installation.init_settings import commented, from_options, with_former_defaults
+
+    settings = from_options(args)
+    former = with_former_defaults(settings)
+    with suppress(OSError):  # `write` reports files that are in the way
+        if former != settings and private_files.has_content(file, commented(former)):
+            print(
+                f'note: {file} is from an earlier release, and keeps its "label" and "type".',
+                file=sys.stderr,
+            )
+            return former
+    return settings
 
 
 def earlier_key(key_file: Path, file: Path, text: str) -> str | None:

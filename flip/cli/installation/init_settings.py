@@ -12,6 +12,7 @@ import json
 import os
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from copy import deepcopy
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
@@ -123,6 +124,16 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     else:
         system = _vip_system(args.vip, interfaces)
     return settings | {"cluster": {"system": {name: system}}}
+
+
+def with_former_defaults(settings: dict[str, Any]) -> dict[str, Any]:
+    """Return the result of `from_options` as the releases up to 61165770 wrote it."""
+    former = deepcopy(settings)
+    for name, system in former["cluster"]["system"].items():
+        system.get("config", {}).pop("label", None)
+        if name == SYSTEM:
+            system["type"] = "shard"
+    return former
 
 
 def _read_vips(options: Iterable[str], taken: Collection[str]) -> list[str]:
