@@ -91,7 +91,7 @@ test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted packag
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
 	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
 
-test-container: $(STAMP) deb  ## the container guide (as test-hosts; apt install podman podman-compose runc)
+test-container: $(STAMP) deb  ## the container guide (as test-hosts; apt install podman docker-compose runc)
 	PYTHONPATH=. $(BIN)/trial tests.container.guide
 
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)

@@ -56,7 +56,7 @@ class ContainerCase(ClusterCase):
     """The empty hosts web1 and web2, which have the image."""
 
     def setUp(self):
-        require("podman", "podman-compose", "runc")
+        require("podman", "docker-compose", "runc")
         offer(built_image("flip:current"))
         self.lan = Network(self)
         self.web1 = PodmanHost(self.lan, 1)
@@ -131,6 +131,8 @@ class PairTests(ContainerCase):
             self.wait_until_settled()
 
     def test_compose_file_starts_the_same_node(self):
+        for host in self.nodes:
+            host.serve_api()
         self.set_up_pair(commands("compose up"))
         self.assert_confined(self.web1, NETWORK_CAPABILITIES)
         self.web1.run(HEALTH_CHECK)

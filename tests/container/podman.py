@@ -9,6 +9,7 @@ from functools import cache
 
 from tests.container.base import slim_tree
 from tests.hosts.machines import COMMAND_LIMIT, ENVIRONMENT, GATEWAY, ROOT, output
+from tests.waiting import wait_until
 
 IMAGES = (ROOT / "build" / "images").resolve()  # the store that all hosts read
 BASE_IMAGE = "localhost/flip-test-base"
@@ -34,7 +35,7 @@ runroot = "{directory}/run"
 additionalimagestores = {stores}
 """
 DOCKER = """
-docker() { if [ "$1" = compose ]; then shift; podman-compose "$@"; else podman "$@"; fi; }
+docker() { if [ "$1" = compose ]; then shift; docker-compose "$@"; else podman "$@"; fi; }
 """
 
 
@@ -79,6 +80,10 @@ class PodmanHost:
             network.directory / self.name, [IMAGES / "store"]
         )
         self.environment["DISABLE_HC_SYSTEMD"] = "true"  # no timers in this machine's systemd
+        self.case = network.case
+        self.socket = network.directory / f"{self.name}.sock"
+        self.environment["DOCKER_HOST"] = f"unix://{self.socket}"
+        self.enter = ["nsenter", f"--net=/run/netns/{self.namespace}"]
         output("ip", "netns", "add", self.namespace)
         network.case.addCleanup(output, "ip", "netns", "delete", self.namespace)
         network.ip(
@@ -93,10 +98,18 @@ class PodmanHost:
     def __repr__(self):
         return self.name
 
+    def serve_api(self):
+        """Offer Docker's API, which Compose needs."""
+        command = ["podman", "system", "service", "--time=0", self.environment["DOCKER_HOST"]]
+        process = subprocess.Popen([*self.enter, *command], env=self.environment)
+        self.case.addCleanup(process.wait)
+        self.case.addCleanup(process.kill)
+        wait_until(self.socket.exists, f"Podman listens on {self}")
+
     def attempt(self, script, pasted=""):
         """Run shell commands in the checkout, and return their exit status and all output."""
         return subprocess.run(
-            ["nsenter", f"--net=/run/netns/{self.namespace}", "sh", "-ec", DOCKER + script],
+            [*self.enter, "sh", "-ec", DOCKER + script],
             env=self.environment,
             cwd=ROOT,
             input=pasted,
