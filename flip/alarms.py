@@ -10,6 +10,7 @@ import enum
 from typing import NamedTuple, Protocol, TypedDict
 
 from flip.advice import CHECK_TCP
+from flip.container import Remedy
 
 
 class Severity(enum.IntEnum):
@@ -74,8 +75,8 @@ class AlarmCode(enum.StrEnum):
     REALTIME_DENIED = "realtime-denied", WARNING, "Grant the permission, or unset 'realtime'"
     HTTP_UNAVAILABLE = "http-unavailable", WARNING, "Free the port, or change 'http.listen'"
     TLS_UNUSABLE = "tls-unusable", WARNING, "Install valid TLS files; no restart is needed"
-    STATE_UNWRITABLE = "state-unwritable", WARNING, "Check the disk of the state directory"
-    GRANTS_UNWRITABLE = "grants-unwritable", WARNING, "Check the disk of the state directory"
+    STATE_UNWRITABLE = "state-unwritable", WARNING, str(Remedy.STATE_DISK)
+    GRANTS_UNWRITABLE = "grants-unwritable", WARNING, str(Remedy.STATE_DISK)
 
     # Configuration
     CONFIG_MISMATCH = "config-mismatch", WARNING, "Deploy the same file on all nodes and reload"

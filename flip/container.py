@@ -106,6 +106,10 @@ class Remedy(enum.Enum):
         "make the directory and its files writable for this user (chown)",
         "mount a writable volume that belongs to root at /var/lib/flip",
     )
+    STATE_DISK = (
+        "Check the disk of the state directory",
+        "Check that /var/lib/flip is a writable volume with free space, and belongs to root",
+    )
     STATE_MOUNT = "", "; mount a writable volume that belongs to root at /var/lib/flip"
     CONTROL_MOUNT = "", "; start the container with --tmpfs /run"
     CONTROL = (
