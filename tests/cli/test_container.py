@@ -72,6 +72,13 @@ class AdviceTests(ContainerCase):
         assert_that(self.err.getvalue(), contains_string("systemctl enable"))
         assert_that([*container_warnings.faults(config(system(exclusive=True)))], empty())
 
+    def test_start_command_is_that_of_the_guide(self):
+        guide = Path(__file__).parents[2] / "docs/guides/containers.md"
+        lines = container.START_ADVICE.splitlines()
+        command = "\n".join(line[2:] for line in lines if line.startswith("  "))
+        assert_that(command, starts_with("docker run"))
+        assert_that(guide.read_text(), contains_string(command))
+
     def test_missing_capability(self):
         self.patch(sys, "platform", "linux")
         assert_that(capabilities.problem(["CAP_NET_RAW"]), contains_string("--cap-add NET_RAW"))
