@@ -167,6 +167,7 @@ without `voters` |
   `"on_isolation": "release"` with a `quorum` of 1;
 - a lease too short for the number of addresses;
 - a `max_packet` too small for the system names;
+- in the container image, state without a volume, exclusive hooks, units or a fence;
 - a `state_dir` that is lost on reboot.
 """
 
