@@ -17,7 +17,7 @@ VARIABLE = "FLIP_CONTAINER"
 MOUNTS = "/proc/self/mounts"
 NO_SYSTEMD = "flip's container cannot control the host's services"
 USE_PACKAGE = "install flip's package on the host instead"
-OWN_FILES = "on the host, make root the owner of the volume and its files"
+OWN_FILES = "omit --user, and on the host, make root the owner of the volume and its files"
 
 # The command of docs/guides/containers.md.
 START_ADVICE = """\
@@ -91,8 +91,9 @@ class Remedy(enum.Enum):
     # Files. Without CAP_DAC_OVERRIDE, the container's root cannot use those of other users.
     NO_FILE = (
         "specify the configuration file with -c FILE",
-        "mount the configuration's volume at /etc/flip. For a new node, first run the image with"
-        " that volume and 'flip init' or 'flip join'",
+        "a container sees only its volumes. Mount the configuration's at /etc/flip; for a new node,"
+        " first run the image with it and 'flip init' or 'flip join'. Pass other files of the host"
+        " as input, as in 'docker exec -i flip flip diff - < FILE'",
     )
     DIRECTORY_FOR_FILE = (
         "specify the configuration file in it",

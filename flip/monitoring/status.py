@@ -485,7 +485,7 @@ def _waits_for_hook(reconciler: SystemReconciler, holding: Holding) -> str | Non
 def _waits_for_this_node(node: NodeParts, name: str, datum: str) -> str | None:
     """Return why this node may not act on a data point yet, or None if it may."""
     if not node.reconciler.readiness.open:
-        return "this node has no quorum or is not ready yet: it acquires and releases nothing"
+        return "this node has no quorum or is not ready yet: it acquires nothing"
     if node.reconciler.eligibility.is_silent(name):
         return "the role check gets no answer: nothing is acquired"
     if node.reconciler.eligibility.state(name) is EligibilityState.UNKNOWN:

@@ -160,17 +160,20 @@ class PairTests(ContainerCase):
     def test_node_recovers_from_lost_volumes(self):
         self.set_up_pair()
         added = "192.0.2.11"
-        self.web2.run(f"docker exec flip flip data add ip {added} --yes")
-        send, receive = commands("ssh web2").removeprefix("ssh web2").strip().split("|")
+        editor = f'sed -i s/{VIP}/{VIP}","{added}/'  # web2's file is then outdated
+        self.web1.run(f"EDITOR='{editor}'\n{commands('flip reload')}")
+        copies = re.findall(r"ssh web2 (.*) \|\n(.*)", commands("ssh web2"))
         archive = self.lan.shared / "archive"
         for volumes in ("flip-state", "flip-config", "flip-config flip-state"):
             with self.outage(f"loss of {volumes}", HANDOVER):
                 self.web1.run(f"docker stop flip; docker rm flip; docker volume rm {volumes}")
                 if "flip-config" in volumes:
-                    self.web2.run(f"{send} > {archive}")
-                    self.web1.run(f"{receive} < {archive}")
+                    for send, receive in copies:
+                        self.web2.run(f"{send} > {archive}")
+                        self.web1.run(f"{receive} < {archive}")
                 self.web1.run(START)
                 self.wait_until_settled()
+            self.web1.run("docker exec flip flip reload")
             assert_that(self.web1.run("docker exec flip flip config"), contains_string(added))
 
 

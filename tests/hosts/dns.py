@@ -218,6 +218,11 @@ class DnsmasqTests(GuideCase):
             self.edit_resolver(self.dns2, expression)
             self.fail_over("drain", HANDOVER, "flip drain --wait", "flip undrain")
 
+        self.edit_resolver(self.dns1, "s/interface=eth0/interface=ens3/")
+        self.wait_until_served_by(self.dns2)
+        self.edit_resolver(self.dns1, "s/interface=ens3/interface=eth0/")
+        self.wait_until_recovered()
+
         (advertising,) = re.findall(r"```ini\n(.*?)```", PAGE.read_text(), re.S)
         self.dns1.write("/etc/dnsmasq.d/advertising.conf", advertising)
         assert_that(self.advertised_lifetime(), greater_than(600))
@@ -248,11 +253,8 @@ class UnboundTests(GuideCase):
     resolver_file = "/etc/unbound/unbound.conf.d/vip.conf"
 
     def prepare(self, host):
-        """Also turn DNSSEC off for the upstream's name, which has no signature."""
-        directory = "/etc/unbound/unbound.conf.d"
-        setting = f"server: domain-insecure: {FORWARDED_NAME}"
-        host.run(f"mkdir -p {directory}; echo {setting} > {directory}/unsigned.conf")
         super().prepare(host)
+        self.type(host, "no-dnssec")  # the upstream has no signatures
 
     def test_clients_are_answered_through_each_failure(self):
         self.follow_the_guide()

@@ -193,6 +193,20 @@ class GatewayTests(ClusterCase):
         self.drain_and_return("after restarts of conntrackd")
         self.wait_until_healthy()
 
+    def test_host_that_cannot_forward_keeps_no_vips(self):
+        self.connect()
+        self.wait_until_copied_to(self.gw2)
+        with self.survived("ruleset reloaded", self.gw1, HANDOVER):
+            self.gw1.run("systemctl reload nftables")
+        with self.survived("forwarding turned off", self.gw2, FAILOVER):
+            self.gw1.run("sysctl net.ipv4.ip_forward=0")
+        with self.survived("boot with an invalid ruleset", self.gw2, HANDOVER):
+            self.gw1.run("echo mistake >> /etc/nftables.conf")
+            self.gw1.shut_down("reboot")
+            self.gw1.power_on()
+            self.gw1.wait_until_booted()
+            self.wait_for_warning(self.gw1, "ruleset")
+
     def test_connections_survive_the_silent_loss_of_either_network(self):
         self.connect()
         for name, lan in (("uplink", 1), ("LAN", 0)):
