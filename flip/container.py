@@ -111,6 +111,7 @@ class Remedy(enum.Enum):
         "Check the disk of the state directory",
         "Check that /var/lib/flip is a writable volume with free space, and belongs to root",
     )
+    LOCK_HOLDER = "", ", in this or a different container,"
     STATE_MOUNT = "", "; mount a writable volume that belongs to root at /var/lib/flip"
     CONTROL_MOUNT = "", "; start the container with --tmpfs /run"
     CONTROL = (

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
+from flip.container import Remedy
 from flip.errors import StateDirectoryInUse
 from flip.journal import wal
 from flip.service_files import make_directory, open_file
@@ -298,8 +299,8 @@ class DirectoryLock:
             owner = os.pread(fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(fd)
             raise StateDirectoryInUse(
-                f"Process {owner} holds {self._path}. Stop it, or give this node a state_dir of "
-                "its own."
+                f"Process {owner}{Remedy.LOCK_HOLDER} holds {self._path}. Stop it, or give this"
+                " node a state_dir of its own."
             ) from error
         except OSError:
             os.close(fd)
