@@ -162,18 +162,18 @@ class PairTests(ContainerCase):
         added = "192.0.2.11"
         editor = f'sed -i s/{VIP}/{VIP}","{added}/'  # web2's file is then outdated
         self.web1.run(f"EDITOR='{editor}'\n{commands('flip reload')}")
-        copies = re.findall(r"ssh web2 (.*) \|\n(.*)", commands("ssh web2"))
+        prepare, copy = commands("ssh web2").split("ssh web2")
+        send, receive = copy.strip().split("|")
         archive = self.lan.shared / "archive"
-        for volumes in ("flip-state", "flip-config", "flip-config flip-state"):
+        for volumes in ("flip-config", "flip-state", "flip-config flip-state"):
             with self.outage(f"loss of {volumes}", HANDOVER):
                 self.web1.run(f"docker stop flip; docker rm flip; docker volume rm {volumes}")
                 if "flip-config" in volumes:
-                    for send, receive in copies:
-                        self.web2.run(f"{send} > {archive}")
-                        self.web1.run(f"{receive} < {archive}")
+                    self.web2.run(f"{send} > {archive}")
+                    self.web1.run(f"{prepare}{receive} < {archive}")
                 self.web1.run(START)
                 self.wait_until_settled()
-            self.web1.run("docker exec flip flip reload")
+            self.web1.attempt("docker exec flip flip reload")  # it may refuse an outdated file
             assert_that(self.web1.run("docker exec flip flip config"), contains_string(added))
 
 

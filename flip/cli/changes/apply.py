@@ -119,7 +119,7 @@ def _add_config(subparsers: Any) -> None:
         "config",
         help="show the committed configuration or its history",
         description="Print the committed cluster-wide settings as JSON. The output can include"
-        " the cluster key.",
+        " the cluster key. It omits node-local settings, such as witness.",
         examples=["flip config > changed.json", "flip config --history"],
     )
     add_node(parser)
