@@ -62,8 +62,7 @@ from flip.reconfiguration.summary import release_lines
 LISTED = 10  # differences or conflicts in one message
 RESOLVE = (
     "Bring the file up to date with 'flip config', keeping node-local settings such as witness,"
-    " or make the cluster match it with 'flip apply"
-    " FILE'."
+    " or make the cluster match it with 'flip apply FILE'."
 )
 
 _log = Logger()
