@@ -91,12 +91,17 @@ class PodmanHost:
         )
         self.run("ip link set lo up; ip link set eth0 up")
         self.run(f"ip address add 192.0.2.{number}/24 dev eth0; ip route add default via {GATEWAY}")
-        network.case.addCleanup(self.run, "podman rm --all --force --time 0")
+        network.case.addCleanup(self.remove_containers)
         log = os.path.abspath(f"{network.case.id()}.{self}.log")
         network.case.addCleanup(self.attempt, f"podman logs flip > '{log}' 2>&1")
 
     def __repr__(self):
         return self.name
+
+    def remove_containers(self):
+        """Also wait for Podman's background clean-up, which would create its files again."""
+        self.run("podman rm --all --force --time 0")
+        wait_until(lambda: not output("ip", "netns", "pids", self.namespace), f"{self} is idle")
 
     def serve_api(self):
         """Offer Docker's API, which Compose needs."""
