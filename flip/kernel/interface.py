@@ -156,7 +156,7 @@ class Renewal(Sequence[AddAddress]):
     nothing else has changed, it reuses the packed messages.
 
     :ivar valid: the lifetime of all addresses. Like `by`, it overrides the value in
-        `additions`, and may change between renewals.
+        `additions`, and may change between renewals. `Kernel.apply` may lower it to meet `by`.
     :ivar packed: the kernel implementation's cache of packed messages, by lifetime.
     """
 
@@ -287,6 +287,8 @@ class Kernel(Protocol):
         self, changes: Sequence[AddAddress | RemoveAddress]
     ) -> Deferred[list[AddressError | None]]:
         """Apply changes in batches, in order and after those of earlier calls.
+
+        Only a `Renewal` may overtake earlier calls, if they concern other addresses.
 
         Fire with an error or None (success) for each change. The Deferred itself never fails: if
         netlink is unavailable, every change gets that error.

@@ -20,6 +20,7 @@ from flip.kernel.sockets import LARGEST, Sock
 from flip.log import Logger
 
 SLICE = 0.004  # seconds of work per event-loop iteration; the last batch may overrun it
+LONGEST_SLICE = 0.1  # seconds, for urgent work
 
 _log = Logger()
 
@@ -120,10 +121,15 @@ class TimeSlicer:
     All callers together use about one `SLICE` per iteration, so that the node can answer pings and
     renew leases in between. A slice begins when a caller first asks for time, through `exhausted`
     or `checkpoint`, and is reset in the next iteration.
+
+    :ivar urgent: whether work that had to wait gets a slice as long as that wait. Otherwise long
+        iterations leave it almost no time.
     """
 
     def __init__(self, reactor: IReactorTime) -> None:
         self._reactor = reactor
+        self.urgent = False
+        self._length = SLICE  # of this iteration's slice, for urgent work
         self._began: float | None = None  # when work began in this iteration
         self._waiting: deque[Deferred[None]] = deque()
 
@@ -134,7 +140,7 @@ class TimeSlicer:
         if self._began is None:
             self._began = now
             self._reactor.callLater(0, self._next_slice)
-        return now - self._began >= SLICE
+        return now - self._began >= (self._length if self.urgent else SLICE)
 
     async def checkpoint(self) -> None:
         """Return at once if time is left in this iteration; otherwise wait for a later one."""
@@ -145,6 +151,10 @@ class TimeSlicer:
 
     def _next_slice(self) -> None:
         """Start a new time slice, and wake waiters in order until it is used up."""
+        waited = 0.0
+        if self._waiting and self._began is not None:
+            waited = self._reactor.seconds() - (self._began + self._length)
+        self._length = min(max(SLICE, waited), LONGEST_SLICE)
         self._began = None
         while self._waiting and not self.exhausted:
             self._waiting.popleft().callback(None)

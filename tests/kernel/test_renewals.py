@@ -121,6 +121,18 @@ class RenewalTests(ChangesTestCase):
         self.harness.advance(0.4)
         assert_that(self.renew(), equal_to([None, None]))
         assert_that(self.lifetimes(), equal_to([8, 8]))
+        assert not any(flags & ACK for _, flags, _ in self.host.requests), "not the fast path"
+
+    def test_lifetime_that_no_longer_fits_after_a_wait_never_reaches_the_kernel(self) -> None:
+        self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
+        lock = self.kernel._exchange._lock
+        lock.acquire()  # as a dump does
+        renewed = self.kernel.apply(self.renewal)
+        self.harness.advance(2)
+        lock.release()
+        assert_that(self.successResultOf(renewed), equal_to([None, None]))
+        assert_that(self.host.requests, has_length(2))
+        assert_that(self.lifetimes(), equal_to([7, 7]))
 
     def test_renewal_is_repeated_with_a_shorter_lifetime_after_a_stall(self) -> None:
         self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))

@@ -11,8 +11,7 @@ together with it, so renewing the anchor renews them all.
 from __future__ import annotations
 
 import errno
-from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -20,6 +19,7 @@ from twisted.internet.defer import Deferred
 
 from flip.errors import AddressError
 from flip.kernel.addressing.batches import BatchSender
+from flip.kernel.addressing.call_queue import CallQueue
 from flip.kernel.addressing.device_routes import (
     SavedRoute,
     emptied,
@@ -36,11 +36,8 @@ from flip.kernel.interface import AddAddress, Address, RemoveAddress, Renewal
 from flip.kernel.macvlan.devices import Macvlans
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.readers import TimeSlicer
-from flip.log import Logger
 
 __all__ = ["SEND_WITHIN", "Changes"]  # `flip.released` looks for the constant in this module
-
-_log = Logger()
 
 _Changes = Sequence[AddAddress | RemoveAddress]
 
@@ -72,10 +69,10 @@ class Changes:
         self._sender = BatchSender(now, table, watch, exchange)
         self._anchors = _AnchorCleanup(table, watch, self._sender)
         self._host_routes = _HostRoutes(table, watch, exchange)
-        self._queue = _CallQueue(self._renew_or_apply)
+        self._queue = CallQueue(self._renew_or_apply, pace)
 
     def make(self, changes: _Changes) -> Deferred[ChangeResults]:
-        """Queue changes behind all earlier ones; fire with an error or None for each."""
+        """Queue changes; fire with an error or None for each."""
         return self._queue.submit(changes)
 
     async def _renew_or_apply(self, changes: _Changes) -> ChangeResults:
@@ -112,45 +109,6 @@ class Changes:
                         results[position], macvlan_errors.get(change.address.interface)
                     )
         return results
-
-
-class _CallQueue:
-    """Processes calls one at a time, in the order of their submission.
-
-    A caller's callbacks run inside `_work`. A call that they submit only joins the queue, so
-    `process` is never re-entered.
-
-    :param process: applies the changes of one call.
-    """
-
-    def __init__(self, process: Callable[[_Changes], Awaitable[ChangeResults]]) -> None:
-        self._process = process
-        self._waiting: deque[tuple[_Changes, Deferred[ChangeResults]]] = deque()
-        self._working = False  # whether `_work` is running; it ends when no call waits
-
-    def submit(self, changes: _Changes) -> Deferred[ChangeResults]:
-        """Queue a call; fire with its results, at once if nothing has to wait."""
-        done: Deferred[ChangeResults] = Deferred()
-        self._waiting.append((changes, done))
-        if not self._working:
-            self._working = True
-            Deferred.fromCoroutine(self._work()).addErrback(
-                lambda failure: _log.failure("unexpected error while changing addresses", failure)
-            )
-        return done
-
-    async def _work(self) -> None:
-        try:
-            while self._waiting:
-                changes, done = self._waiting.popleft()
-                try:
-                    results = await self._process(changes)
-                except Exception as bug:  # noqa: BLE001 - every caller needs a result
-                    _log.failure("unexpected error while changing addresses")
-                    results = [AddressError(f"unexpected error: {bug!r}")] * len(changes)
-                done.callback(results)
-        finally:
-            self._working = False
 
 
 class _HostRoutes:

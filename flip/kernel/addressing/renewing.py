@@ -12,7 +12,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from typing import NamedTuple
 
 from flip.errors import AddressError
@@ -159,6 +158,8 @@ class BulkRenewer:
 
     async def renewed(self, renewal: Renewal) -> bool:
         """Try to renew; return False if the caller must plan each address individually."""
+        await self._pace.checkpoint()
+        _shorten_to_fit(renewal, self._now())
         try:
             self._watch.drain()  # interface indexes may have changed
             packed = await self._cached_or_packed(renewal)
@@ -185,12 +186,19 @@ class BulkRenewer:
         :param latest: the deadline for sending, in seconds.
         """
         sent = 0
-        while sent < len(messages) and self._now() <= latest:
+
+        def next_batch() -> Sequence[bytes]:
+            nonlocal sent
+            if self._now() > latest:  # the exchange has had to wait
+                return ()
             batch = messages[sent : sent + self._exchange.repetition]
-            succeeded = await self._exchange.repeat(partial(tuple, batch))
+            sent += len(batch)
+            return batch
+
+        while sent < len(messages) and self._now() <= latest:
+            succeeded = await self._exchange.repeat(next_batch)
             if not succeeded or self._now() > latest + SEND_WITHIN:
                 return False
-            sent += len(batch)
         return sent == len(messages)
 
     async def _pack(self, renewal: Renewal) -> _Packed | None:
@@ -242,6 +250,13 @@ def _lifetime_messages(plan: Plan) -> list[bytes]:
     """Return the messages that renew an address; if it has an anchor, only that has a lifetime."""
     requests = plan.anchoring if plan.anchoring else plan.requests
     return [repeated(request) for request in requests]
+
+
+def _shorten_to_fit(renewal: Renewal, now: float) -> None:
+    """Cap the lifetime of a renewal that has waited, so that it can still take the fast path."""
+    if renewal.valid is not None and renewal.by is not None:
+        left = math.floor(renewal.by - now)
+        renewal.valid = max(1, min(renewal.valid, left))
 
 
 def _latest(renewal: Renewal) -> float:
