@@ -13,6 +13,7 @@ from errno import ENODEV
 
 from twisted.internet.defer import Deferred
 
+from flip.addresses.lifetimes import RequestedLifetime
 from flip.addresses.managed import Assignment
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
@@ -49,7 +50,7 @@ class AddressJob:
     :ivar point: the system and the data point.
     :ivar assignment: the data point's addresses, with their interface and label.
     :ivar place: the index within `batch`.
-    :ivar ends: when the requested lifetime ends; None: never.
+    :ivar lifetime: that of the added addresses; None: infinite.
     :ivar changes: what the kernel is asked to do.
     :ivar already_present: the addresses that a rollback must leave.
     """
@@ -59,7 +60,7 @@ class AddressJob:
     assignment: Assignment
     batch: CallBatch
     place: int
-    ends: float | None = None
+    lifetime: RequestedLifetime | None = None
     changes: Sequence[AddAddress | RemoveAddress] = ()
     already_present: Sequence[Address] = ()
 

@@ -24,6 +24,7 @@ import random
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
+from typing import NamedTuple
 
 from flip.config import System
 from flip.config.sections.address_settings import sweep
@@ -40,6 +41,25 @@ ANCHORS = IPv4Network("127.128.0.0/10")  # the loopback addresses from which anc
 
 # The `valid`, `by` and `anchor` arguments of `flip.addresses.managed.Assignment.additions`.
 Terms = tuple[int | None, float | None, str | None]
+
+
+class RequestedLifetime(NamedTuple):
+    """A finite lifetime, and when it was submitted to the kernel layer."""
+
+    submitted_at: float
+    valid: int
+    by: float | None
+
+    def end(self, confirmed_at: float) -> float:
+        """Return the earliest end of the lifetime that the kernel has received.
+
+        A request that waits until `valid` no longer fits is sent with the whole seconds that are
+        left until `by`. A millisecond of delay can thus cost almost a second.
+        """
+        requested = self.submitted_at + self.valid
+        if self.by is None or confirmed_at + self.valid <= self.by:
+            return requested
+        return min(requested, self.by - SHORTEST)
 
 
 class Lifetimes:
@@ -86,6 +106,18 @@ class Lifetimes:
             for name, system in systems.items()
             if system.addressing is not None and system.addressing.shared_lease
         }
+
+    def cohorts(self) -> dict[str, str]:
+        """Map each system to the first one whose addresses always get the same lifetime.
+
+        Those are the systems with the same kernel lease. One with grants or an anchor stands alone.
+        """
+        first_by_lease: dict[float, str] = {}
+        cohorts = {}
+        for name, lease in self._leases.items():
+            stands_alone = self.exclusive(name) or name in self.anchors
+            cohorts[name] = name if stands_alone else first_by_lease.setdefault(lease, name)
+        return cohorts
 
     def arm(self, system: str, data: Iterable[str], deadline: float) -> None:
         """Set the release deadline of data points; a margin later a peer may be granted them."""

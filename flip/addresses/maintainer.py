@@ -23,19 +23,19 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
+from flip.addresses.lifetimes import Lifetimes, RequestedLifetime
+from flip.addresses.managed import LifetimeGroup, LifetimeTerm, ManagedAddresses, ManagedPoint
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Kernel, RemoveAddress, Renewal
+from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, Renewal
 from flip.log import LISTED, Logger
 from flip.timers import Timers
 
 RETRY = 0.5  # seconds before a failed renewal is retried
 EARLY = 0.05  # seconds by which the kernel may expire an address early
 
-# A data point in a renewal, and the lifetime requested for it in seconds; None: infinite.
-_Request = tuple[ManagedPoint, int | None]
+# A data point in a renewal, and the lifetime requested for it; None: infinite.
+_Request = tuple[ManagedPoint, RequestedLifetime | None]
 
 _RENEWAL_ERROR = "addresses: unexpected error while processing renewal results"
 _log = Logger()
@@ -98,23 +98,22 @@ class AddressMaintainer:
                 lost.append(point)  # an exclusive one may be restored while its grants last
                 continue
             try:
-                renewed.append((held, self._lifetimes.valid(point, now)))
+                renewed.append((held, self._lifetime(point, now)))
             except HookFailed:
                 continue  # too late: the kernel expires it, and the reconciler releases it
         self.expire(lost)
-        for held, valid in renewed:
+        additions: list[AddAddress] = []
+        for held, lifetime in renewed:
             self._managed.detach(held)
+            valid = None if lifetime is None else lifetime.valid
             if valid is not None:
                 held.term.asked = now + valid
-        additions = [
-            held.assignment.additions(valid, *self._lifetimes.bounds(held.point))
-            for held, valid in renewed
-        ]
+            additions += held.assignment.additions(valid, *self._lifetimes.bounds(held.point))
         if not additions:
             return succeed(None)
-        applied = self._kernel.apply([addition for batch in additions for addition in batch])
+        applied = self._kernel.apply(additions)
         return applied.addCallbacks(
-            lambda errors: self._renewed(errors, renewed, now),
+            lambda errors: self._renewed(errors, renewed),
             lambda failure: self._batch_failed(renewed, failure),
         ).addErrback(lambda failure: _log.failure(_RENEWAL_ERROR, failure))
 
@@ -129,12 +128,12 @@ class AddressMaintainer:
         :raises HookFailed: its grants end too soon.
         """
         now = self._clock.seconds()
-        valid = self._lifetimes.valid(first, now)
+        lifetime = self._lifetime(first, now)
+        valid = None if lifetime is None else lifetime.valid
         by, anchor = self._lifetimes.bounds(first)
-        ends = None if valid is None else now + valid
         term = group.term
         # The request is built once per group; later renewals only set its lifetime. A change of
-        # members or of the configuration makes a new group, and so does a loss of the anchor.
+        # members or of the anchor makes a new group.
         renewal = group.renewal = group.renewal or Renewal(
             addition
             for held in group.each
@@ -142,19 +141,30 @@ class AddressMaintainer:
         )
         renewal.valid = valid
         renewal.by = by
-        term.asked = -math.inf if ends is None else ends
+        term.asked = -math.inf if valid is None else now + valid
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
             if any(errors):
                 self._separate(group)
-                self._renewed(errors, [(held, valid) for held in group.each], now)
+                self._renewed(errors, [(held, lifetime) for held in group.each])
             else:
-                term.ends = ends
-                term.asked = -math.inf
+                self._record_lifetime(term, lifetime)
 
         self._kernel.apply(renewal).addCallback(renewed).addErrback(
             lambda failure: _log.failure(_RENEWAL_ERROR, failure)
         )
+
+    def _lifetime(self, point: Point, now: float) -> RequestedLifetime | None:
+        """Return the lifetime to request, or None for an infinite one; see `Lifetimes.valid`."""
+        valid = self._lifetimes.valid(point, now)
+        return None if valid is None else RequestedLifetime(now, valid, self._lifetimes.by(point))
+
+    def _record_lifetime(self, term: LifetimeTerm, lifetime: RequestedLifetime | None) -> None:
+        """Note that the kernel has accepted a renewal."""
+        now = self._clock.seconds()
+        term.lapsed = _has_run_out(term, now)
+        term.ends = None if lifetime is None else lifetime.end(confirmed_at=now)
+        term.asked = -math.inf
 
     def _separate(self, group: LifetimeGroup) -> None:
         """Give each remaining member of a group its own term, because their results differ."""
@@ -181,14 +191,9 @@ class AddressMaintainer:
 
     def has_expired(self, held: ManagedPoint | LifetimeGroup, now: float) -> bool:
         """Return whether the kernel may have expired a lifetime that was not renewed in time."""
-        return held.term.ends is not None and now >= held.term.ends - EARLY
+        return _has_run_out(held.term, now)
 
-    def _renewed(
-        self,
-        errors: Sequence[AddressError | None],
-        renewed: Sequence[_Request],
-        sent_at: float,
-    ) -> None:
+    def _renewed(self, errors: Sequence[AddressError | None], renewed: Sequence[_Request]) -> None:
         """Record the results of a renewal, and announce the addresses that it has restored.
 
         :param errors: one entry for each address, in the order of `renewed`.
@@ -196,7 +201,7 @@ class AddressMaintainer:
         """
         offset = 0
         restored: list[ManagedPoint] = []
-        for held, valid in renewed:
+        for held, lifetime in renewed:
             count = len(held.assignment.addresses)
             point_errors = errors[offset : offset + count]
             offset += count
@@ -207,21 +212,20 @@ class AddressMaintainer:
                 self._roll_back(held)
                 continue
             missing_before = held.missing
-            ends = None if valid is None else sent_at + valid
             refused = _refusals(held, point_errors)
             if refused:
                 self._record_refusal(held, refused)
             else:
-                self._record_success(held, ends)
+                self._record_success(held, lifetime)
             if missing_before - refused.keys():  # a missing address was added
                 restored.append(held)
         self._report()
         if restored:
             self._observer.announce(restored)
 
-    def _record_success(self, held: ManagedPoint, ends: float | None) -> None:
-        """Note that all addresses of a data point are present, and last until `ends`."""
-        held.term.ends = ends
+    def _record_success(self, held: ManagedPoint, lifetime: RequestedLifetime | None) -> None:
+        """Note that all addresses of a data point are present, and have a new lifetime."""
+        self._record_lifetime(held.term, lifetime)
         self._managed.set_missing(held, ())
         self._failing.pop(held.point, None)
 
@@ -271,6 +275,10 @@ class AddressMaintainer:
         self.renew(list(self._failing))
         if not any(point in self._managed for point in self._failing):
             self._report()  # all were released, so no renewal will clear the alarm
+
+
+def _has_run_out(term: LifetimeTerm, now: float) -> bool:
+    return term.ends is not None and now >= term.ends - EARLY
 
 
 def _refusals(

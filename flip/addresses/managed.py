@@ -9,6 +9,9 @@ renew thousands of addresses cheaply, data points are gathered into a `LifetimeG
 share one `LifetimeTerm` object. A data point that leaves its group is not removed from it at once:
 the group is only marked as no longer `whole`, and `prune_groups` replaces it with its `remainder`
 before the next renewal.
+
+A group can span the systems of one *cohort*, whose addresses all get the same lifetime. A cohort is
+named after one of its systems; see `flip.addresses.lifetimes.Lifetimes.cohorts`.
 """
 
 from __future__ import annotations
@@ -50,10 +53,12 @@ class LifetimeTerm:
 
     :ivar ends: the earliest time at which the kernel may expire them; None: never.
     :ivar asked: the value of `ends` after the renewal in flight; -inf: none is in flight.
+    :ivar lapsed: whether the previous lifetime had run out when the last renewal completed.
     """
 
     ends: float | None = None
     asked: float = -math.inf
+    lapsed: bool = False
 
 
 @dataclass(slots=True)
@@ -71,7 +76,7 @@ class ManagedPoint:
 
 @dataclass(slots=True)
 class LifetimeGroup:
-    """Held data points of one system that share a lifetime and are renewed together.
+    """Held data points of one cohort that share a lifetime and are renewed together.
 
     :ivar each: the data points that joined the group, including any that have left since.
     :ivar term: the shared lifetime; each of them has this same object as its `term`.
@@ -89,10 +94,11 @@ class ManagedAddresses:
     """All held data points. Each address belongs to only one: the one acquired last.
 
     A held data point is either in `ungrouped`, or a member of exactly one group. Only the methods
-    of this class change that. It leaves a group through `forget`, `ungroup` or `detach`.
+    of this class change that. It leaves a group through `forget`, `ungroup` or `detach`. An
+    argument `system` is the name of a cohort.
 
-    :ivar groups: the groups of data points that share a lifetime, by system.
-    :ivar ungrouped: the data points that are renewed individually, by system.
+    :ivar groups: the groups of data points that share a lifetime, by cohort.
+    :ivar ungrouped: the data points that are renewed individually, by cohort.
     :ivar incomplete: the data points that have a missing address.
     """
 
@@ -102,6 +108,7 @@ class ManagedAddresses:
         self.incomplete: set[Point] = set()
         self._points: dict[Point, ManagedPoint] = {}
         self._owners: dict[Address, Point] = {}  # the data point that each address belongs to
+        self._cohorts: Mapping[str, str] = {}  # by system
 
     def __getitem__(self, point: Point) -> ManagedPoint:
         return self._points[point]
@@ -120,12 +127,32 @@ class ManagedAddresses:
         """The held data points, keyed by system and name."""
         return self._points
 
+    def set_cohorts(self, cohorts: Mapping[str, str], changed: Iterable[str]) -> None:
+        """Set the cohort of each system, and dissolve the groups of the cohorts that lose one.
+
+        :param changed: further systems to ungroup, whose renewal requests are out of date.
+        """
+        former = self._cohorts
+        moving = {name for name, _ in former.items() ^ cohorts.items()}.union(changed)
+        points = [held for held in self if held.point[0] in moving]
+        for cohort in sorted({former.get(name, name) for name in moving}):
+            for group in list(self.groups[cohort]):
+                self.dissolve(group)
+        for held in points:
+            del self.ungrouped[self._cohort(held)][held.point]
+        self._cohorts = cohorts
+        for held in points:
+            self.ungroup(held)
+
+    def _cohort(self, held: ManagedPoint) -> str:
+        system, _ = held.point
+        return self._cohorts.get(system, system)
+
     def add(self, held: ManagedPoint) -> None:
         """Track a data point as held, replacing any earlier record of it."""
         if held.point in self._points:
             self.forget(held.point)
-        system, _ = held.point
-        self.ungrouped[system][held.point] = None
+        self.ungrouped[self._cohort(held)][held.point] = None
         self._points[held.point] = held
         for address in held.assignment.addresses:
             self._owners[address] = held.point
@@ -136,8 +163,7 @@ class ManagedAddresses:
         if held is None:
             return
         self._mark_group_broken(held)
-        system, _ = point
-        self.ungrouped[system].pop(point, None)
+        self.ungrouped[self._cohort(held)].pop(point, None)
         self.incomplete.discard(point)
         for address in held.assignment.addresses:
             if self._owners.get(address) == point:
@@ -166,7 +192,7 @@ class ManagedAddresses:
         return group
 
     def merge(self, system: str) -> None:
-        """Merge all groups of a system into one, with the earliest of their lifetimes.
+        """Merge all groups of a cohort into one, with the earliest of their lifetimes.
 
         All must be whole and have no renewal in flight, whose result would go to a discarded term.
         """
@@ -183,14 +209,13 @@ class ManagedAddresses:
 
     def remainder(self, group: LifetimeGroup) -> LifetimeGroup | None:
         """Return a group without its released and separated data points, or None if empty."""
-        system, _ = group.each[0].point
-        ungrouped = self.ungrouped[system]
+        ungrouped = self.ungrouped[self._cohort(group.each[0])]
         still_held = (held for held in group.each if self._points.get(held.point) is held)
         points = tuple(held for held in still_held if held.point not in ungrouped)
         return LifetimeGroup(points, group.term) if points else None
 
     def prune_groups(self, system: str) -> None:
-        """Replace each of a system's groups that is not whole with its remainder, if any."""
+        """Replace each of a cohort's groups that is not whole with its remainder, if any."""
         groups = (group if group.whole else self.remainder(group) for group in self.groups[system])
         self.groups[system] = [group for group in groups if group is not None]
 
@@ -200,24 +225,21 @@ class ManagedAddresses:
         if remainder is not None:
             for held in remainder.each:
                 self.ungroup(held)
-        system, _ = group.each[0].point
-        self.groups[system].remove(group)
+        self.groups[self._cohort(group.each[0])].remove(group)
 
     def detach(self, held: ManagedPoint) -> None:
         """Ungroup a held data point, and give it its own term, with no renewal in flight."""
         self.ungroup(held)  # first, because the shared term identifies the group
-        held.term = LifetimeTerm(held.term.ends)
+        held.term = LifetimeTerm(held.term.ends, lapsed=held.term.lapsed)
 
     def ungroup(self, held: ManagedPoint) -> None:
         """Take a held data point out of its group; it shares the group's term until `detach`."""
         self._mark_group_broken(held)
-        system, _ = held.point
-        self.ungrouped[system][held.point] = None
+        self.ungrouped[self._cohort(held)][held.point] = None
 
     def _mark_group_broken(self, held: ManagedPoint) -> None:
         """Note that a data point is leaving its group, which is the one that shares its term."""
-        system, _ = held.point
-        for group in self.groups[system]:
+        for group in self.groups[self._cohort(held)]:
             if group.term is held.term:
                 group.whole = False
 
@@ -226,15 +248,23 @@ class ManagedAddresses:
         point = self._owners.get(address)
         return None if point is None else self._points.get(point)
 
-    def unusable(self, there: Mapping[Address, Assigned]) -> set[Point]:
+    def unusable(
+        self, there: Mapping[Address, Assigned], among: Iterable[Point] | None = None
+    ) -> set[Point]:
         """Return the data points that have an address which is absent or does not answer.
 
         :param there: the addresses that the kernel has.
+        :param among: the held data points to examine; by default, all.
         """
-        points = self._owners.values()
-        kernel_entries = map(there.get, self._owners.keys())  # faster than a call in the loop
-        states = zip(points, kernel_entries, strict=True)
-        return {point for point, assigned in states if assigned is None or not assigned.serving}
+        examined = self._points if among is None else among
+        points = set()
+        for point in examined:
+            for address in self._points[point].assignment.addresses:
+                assigned = there.get(address)
+                answers = assigned is not None and assigned.serving
+                if not answers and self._owners.get(address) == point:
+                    points.add(point)
+        return points
 
     def is_valid(self, address: Address, now: float) -> bool:
         """Return whether an address is held and cannot have expired by `now`.

@@ -27,7 +27,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from flip.addresses.jobs import AddressJob, CallBatch, describe_errors, errors_by_job, succeed_all
-from flip.addresses.lifetimes import Lifetimes, Terms
+from flip.addresses.lifetimes import Lifetimes, RequestedLifetime, Terms
 from flip.addresses.maintainer import roll_back
 from flip.addresses.managed import (
     Assignment,
@@ -199,11 +199,10 @@ class AddressProvider:
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
         """Return the data points that are not held, or have a missing or unusable address."""
-        unusable = self._managed.unusable(self._kernel.addresses())
-        held = self._managed.by_point
-        return [
-            datum for datum in data if (system, datum) not in held or (system, datum) in unusable
-        ]
+        points = [(system, datum) for datum in data]
+        held = self._managed.by_point.keys() & points
+        usable = held - self._managed.unusable(self._kernel.addresses(), among=held)
+        return [point[1] for point in points if point not in usable]
 
     def cancel(self, point: Point) -> None:
         """Fail an `alive` that has not been sent to the kernel yet."""
@@ -303,7 +302,7 @@ class AddressProvider:
         """
         addresses = job.assignment.addresses
         lifetime, deadline, anchor = terms
-        job.ends = None if lifetime is None else now + lifetime
+        job.lifetime = None if lifetime is None else RequestedLifetime(now, lifetime, deadline)
         if job.call.undo is not None:  # a failure is to be rolled back
             job.already_present = [address for address in addresses if address in present]
         job.changes = job.assignment.additions(lifetime, deadline, anchor)
@@ -370,22 +369,23 @@ class AddressProvider:
                         self._roll_back(job, fatal_errors)
                         job.fail(describe_errors(fatal_errors))
                     else:
-                        self._record_success(job, successes)
+                        self._record_success(job, successes, now)
             else:  # the common case, which is faster without splitting `errors`
                 self._provenance.note_results(_changes_of(jobs), errors)
                 for job in jobs:
-                    self._record_success(job, successes)
+                    self._record_success(job, successes, now)
             # Announce before the callers' callbacks run, because the outage lasts until then.
             self._announcer.announce(successes.acquired)
             succeed_all(successes.jobs, now)
         self._acquired([held.point for held in successes.acquired])
 
-    def _record_success(self, job: AddressJob, successes: _Successes) -> None:
+    def _record_success(self, job: AddressJob, successes: _Successes, now: float) -> None:
         """Record a data point as released or held, and add its job to `successes`."""
         if job.call.event == "down":
             self._provenance.note_release(job.point)
         else:
-            held = ManagedPoint(job.point, job.assignment, LifetimeTerm(job.ends))
+            ends = None if job.lifetime is None else job.lifetime.end(confirmed_at=now)
+            held = ManagedPoint(job.point, job.assignment, LifetimeTerm(ends))
             self._managed.add(held)
             successes.acquired.append(held)
         successes.jobs.append(job)

@@ -1,7 +1,7 @@
-"""Schedules lifetime renewals, grouping the intact addresses of each system into one batch.
+"""Schedules lifetime renewals: one timer per interval, and one batch per cohort of systems.
 
-`flip.addresses.managed` describes the groups. A data point is *intact* if none of its addresses is
-missing or expired, and no renewal of it is in flight or failing.
+`flip.addresses.managed` describes cohorts and their groups. A data point is *intact* if none of its
+addresses is missing or expired, and no renewal of it is in flight or failing.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from functools import partial
+from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
@@ -20,10 +21,16 @@ from flip.addresses.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
 from flip.errors import HookFailed
 from flip.guard.interface import Point
 from flip.membership.repeat import repeating
+from flip.observers import isolated
 from flip.timers import Timers
 
 MIN_GAIN = 0.25  # minimum seconds by which a renewal must extend a lifetime
 _EXACT_MIN_GAIN = EARLY  # the same for `_schedule_exact`; less is within the kernel's imprecision
+
+
+class _RenewalSettings(NamedTuple):
+    interval: float
+    anchor: str | None
 
 
 class RenewalScheduler:
@@ -47,8 +54,11 @@ class RenewalScheduler:
         self._managed = managed
         self._lifetimes = lifetimes
         self._maintainer = maintainer
-        # By system. Unlike a plain `LoopingCall`, these may be stopped while they are not running.
-        self._loops: dict[str, LoopingCall] = {}
+        # By interval. Unlike a plain `LoopingCall`, these may be stopped while they do not run.
+        self._loops: dict[float, LoopingCall] = {}
+        self._cohorts_by_interval: dict[float, list[str]] = {}
+        self._cohorts: dict[str, str] = {}  # by system
+        self._settings: dict[str, _RenewalSettings] = {}  # by system, as of the last `switch`
         self._timers = Timers(clock)
         # By exclusive system, the times by which its addresses had to expire at the last renewal.
         self._previous_ends: defaultdict[str, set[float]] = defaultdict(set)
@@ -59,32 +69,40 @@ class RenewalScheduler:
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; call after `Lifetimes.switch`."""
-        for group in [group for groups in self._managed.groups.values() for group in groups]:
-            self._managed.dissolve(group)
-        loops = self._loops
-        self._loops = {}
-        for name in systems:
-            if not self._lifetimes.interval(name):
-                continue  # its lifetimes are infinite
-            title = f"renewing the addresses of {name}"
-            renew = partial(self._renew, name, MIN_GAIN)
-            existing = loops.pop(name, None)
-            self._loops[name] = existing or repeating(self._clock, renew, title)
-        for loop in loops.values():  # those that no system has kept
-            loop.stop()
-        self._expiring = set(filter(self._lifetimes.exclusive, self._expiring))
+        lifetimes = self._lifetimes
+        previous = self._settings
+        self._settings = {
+            name: _RenewalSettings(lifetimes.interval(name), lifetimes.anchors.get(name))
+            for name in systems
+            if lifetimes.interval(name)  # otherwise its lifetimes are infinite
+        }
+        changed = [name for name, new in self._settings.items() if previous.get(name) != new]
+        self._cohorts = lifetimes.cohorts()
+        self._managed.set_cohorts(self._cohorts, changed)
+        self._expiring = set(filter(lifetimes.exclusive, self._expiring))
+        self._switch_loops()
         if self._started:
             self.start()
+            # The kernel's lifetimes suit the old interval, and may end before a new one has.
+            for name in changed:
+                self._timers.ensure(0, self._renew, self._cohorts[name], MIN_GAIN)
+
+    def _switch_loops(self) -> None:
+        """Keep one loop for each interval that is in use."""
+        self._cohorts_by_interval = {}
+        for name, settings in self._settings.items():
+            if self._cohorts[name] == name:
+                self._cohorts_by_interval.setdefault(settings.interval, []).append(name)
+        for interval in self._loops.keys() - self._cohorts_by_interval.keys():
+            self._loops.pop(interval).stop()
+        for interval in self._cohorts_by_interval.keys() - self._loops.keys():
+            renew = partial(self._renew_due, interval)
+            self._loops[interval] = repeating(self._clock, renew, "renewing addresses")
 
     def start(self) -> None:
         """Start the renewal loops."""
         self._started = True
-        for name, loop in self._loops.items():
-            interval = self._lifetimes.interval(name)
-            if loop.running and loop.interval != interval:
-                loop.stop()
-                # The kernel's lifetimes suit the old interval, and may end before a new one has.
-                self._timers.ensure(0, self._renew, name, MIN_GAIN)
+        for interval, loop in self._loops.items():
             if not loop.running:
                 loop.start(interval, now=False)
 
@@ -97,17 +115,43 @@ class RenewalScheduler:
 
     def extend(self, points: Collection[Point]) -> None:
         """Restore missing addresses, and renew expiring ones, after their grants were extended."""
-        for system in sorted(self._expiring):
-            if self._lifetimes.ends(system) != self._previous_ends[system]:
-                self._timers.ensure(0, self._renew, system, MIN_GAIN)
-        if self._managed.incomplete:
-            self._maintainer.renew([point for point in points if point in self._managed.incomplete])
+        if self._expiring:
+            self._timers.ensure(0, self._renew_extended)
+        managed = self._managed
+        if managed.incomplete:
+            incomplete = (managed[point] for point in points if point in managed.incomplete)
+            idle = [held.point for held in incomplete if held.term.asked == -math.inf]
+            self._maintainer.renew(idle)
+
+    def _renew_due(self, interval: float) -> None:
+        self._renew_cohorts(self._cohorts_by_interval[interval], MIN_GAIN)
+
+    def _renew_extended(self) -> None:
+        """Renew the expiring systems that have new grants."""
+        extended = [
+            system
+            for system in sorted(self._expiring)
+            if self._lifetimes.ends(system) != self._previous_ends[system]
+        ]
+        self._renew_cohorts(extended, MIN_GAIN)
 
     def _renew(self, system: str, min_gain: float) -> None:
-        """Renew a system's groups and other data points, if they gain over `min_gain` seconds."""
+        """Renew the cohort of one system."""
+        self._renew_cohorts([self._cohorts.get(system, system)], min_gain)
+
+    def _renew_cohorts(self, cohorts: Iterable[str], min_gain: float) -> None:
+        self._lifetimes.update_sharing(self._clock.seconds())
+        renew = isolated(self._renew_cohort)
+        for cohort in cohorts:
+            renew(cohort, min_gain)
+
+    def _renew_cohort(self, system: str, min_gain: float) -> None:
+        """Renew a cohort's groups and other data points, if they gain over `min_gain` seconds.
+
+        :param system: the one that the cohort is named after.
+        """
         now = self._clock.seconds()
         managed = self._managed
-        self._lifetimes.update_sharing(now)
         self._gather(system, now)
         for group in list(managed.groups[system]):
             # The member whose lifetime suits them all; None if they need different lifetimes.
@@ -134,7 +178,7 @@ class RenewalScheduler:
             self._expiring.discard(system)
 
     def _gather(self, system: str, now: float) -> None:
-        """Group as many of a system's data points as possible for joint renewal.
+        """Group as many of a cohort's data points as possible for joint renewal.
 
         Data points acquired since the last renewal form a new group. Groups are merged only when no
         more arrive, because packing a renewal takes longer than executing it, and a thousand data

@@ -1,9 +1,12 @@
-"""Restores held addresses, and their order, after other programs have changed them."""
+"""Restores held addresses, and their order, after other programs have changed them.
+
+An address also vanishes when its lifetime runs out, which is reported as a different event.
+"""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -24,6 +27,7 @@ BACKOFF_RESET = 10.0  # seconds that an address must stay for the backoff to res
 MIN_UPTIME = 1.0  # seconds that an address must stay for UPTIME_SHARE to apply
 UPTIME_SHARE = 0.1  # caps the backoff at this fraction of the time that the address stayed
 EVENT_INTERVAL = 60.0  # minimum seconds between two events about one data point
+_RATE_LIMIT = f"(reported at most once every {EVENT_INTERVAL:.0f} s per data point)"
 RECHECK = 1.0  # seconds; an address that is still being acquired cannot be renewed yet
 
 
@@ -62,7 +66,8 @@ class Repair:
         self._note = note
         self._vanished: list[Address] = []  # since the last `_repair`
         self._removals: dict[Point, _Removals] = {}
-        self._noted: dict[Point, float] = {}  # when each data point last had an event
+        self._noted: dict[tuple[str, Point], float] = {}  # when each last had an event of a kind
+        self._expired: list[Point] = []  # since the last `_report_expiries`
         self._timers = Timers(clock)
 
     def stop(self) -> None:
@@ -80,9 +85,18 @@ class Repair:
         held = self._managed.owner(address)
         if held is None:
             return
+        is_rolled_back = address in held.missing
+        if not is_rolled_back and self._may_have_expired(held):
+            self.note_expiry([held.point])
         self._managed.set_missing(held, held.missing | {address})
         self._vanished.append(address)
         self._timers.ensure(0, self._repair)
+
+    def note_expiry(self, points: Iterable[Point]) -> None:
+        """Report data points whose lifetime ran out, in one event per event-loop iteration."""
+        self._expired += [point for point in points if self._claim_event("expired", point)]
+        if self._expired:
+            self._timers.ensure(0, self._report_expiries)
 
     def link_changed(self, name: str, link: Link | None) -> None:
         """Restore the missing addresses of a link that is up, and announce the others."""
@@ -142,8 +156,7 @@ class Repair:
             elif link is not None and link.up:  # otherwise `link_changed` restores it
                 pause = self._pause(held.point, now)
                 waits.setdefault(pause, []).append(held.point)
-                if now - self._noted.get(held.point, -EVENT_INTERVAL) >= EVENT_INTERVAL:
-                    self._noted[held.point] = now
+                if not held.term.lapsed and self._claim_event("removed", held.point):
                     unreported.append(address)
         self._report(unreported)
         self._maintainer.expire(expired)
@@ -168,6 +181,27 @@ class Repair:
         self._removals[point] = _Removals(in_a_row=removals, restored_at=now + pause)
         return pause
 
+    def _may_have_expired(self, held: ManagedPoint) -> bool:
+        # The notification of an expiry can follow the result of the renewal that came too late.
+        return held.term.lapsed or self._maintainer.has_expired(held, self._clock.seconds())
+
+    def _claim_event(self, kind: str, point: Point) -> bool:
+        """Return whether a data point may have an event now, and if so, count it."""
+        now = self._clock.seconds()
+        if now - self._noted.get((kind, point), -math.inf) < EVENT_INTERVAL:
+            return False
+        self._noted[kind, point] = now
+        return True
+
+    def _report_expiries(self) -> None:
+        names = [datum for _, datum in self._expired]
+        self._expired = []
+        self._note(
+            "address-expired",
+            f"the lifetime of {few(names)} expired before flip could renew it; if this host is"
+            f" overloaded, give flip more CPU time or a longer lease {_RATE_LIMIT}",
+        )
+
     def _report(self, addresses: Sequence[Address]) -> None:
         """Record one event for each cause of the removals."""
         # The key is the damage for which flip replaced a macvlan; None means another process.
@@ -179,10 +213,7 @@ class Repair:
             text = f"another process removed {few(removed)}; restoring"
             if damage is not None:
                 text = f"flip replaced the macvlan of {few(removed)}, because {damage}; restoring"
-            self._note(
-                "address-removed",
-                f"{text} (reported at most once every {EVENT_INTERVAL:.0f} s per data point)",
-            )
+            self._note("address-removed", f"{text} {_RATE_LIMIT}")
 
 
 def _needs_renewal(held: ManagedPoint) -> bool:

@@ -380,7 +380,8 @@ class AddressService:
         self._conflicts.discard_findings(point)
 
     def lost(self, points: Sequence[Point]) -> None:
-        """Let the reconciler decide whether to acquire data points again."""
+        """Report expired data points; the reconciler decides whether to acquire them again."""
+        self._repair.note_expiry(points)
         self._reconciler.lose(points)
 
     def vanished(self, point: Point) -> None:
@@ -401,7 +402,7 @@ class AddressService:
         for point in moved:
             self._managed.forget(point)
         if moved:
-            self.lost(moved)
+            self._reconciler.lose(moved)
 
     def _connect_kernel(self) -> None:
         opened = self._kernel.start().addCallbacks(

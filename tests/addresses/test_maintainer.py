@@ -113,7 +113,7 @@ class KernelLeaseTests(ProviderCase):
         self.clock.advance(0)
         assert_that(self.kernel.take_changes(), empty())
         assert_that(self.lost, equal_to([A]))
-        assert_that(self.notes, empty())
+        assert_that([kind for kind, _ in self.notes], equal_to(["address-expired"]))
 
     def test_reacquired_address_is_renewed_again(self) -> None:
         self.run_call("alive", "10.0.0.1")
