@@ -158,7 +158,12 @@ SCRIPT_USER = Setting(
 
 def value_of(settings: Iterable[Setting], section: Mapping[str, Any], name: str) -> Any:
     """Return the value of setting `name` in `section`, or its default."""
-    return section.get(name, next(setting.default for setting in settings if setting.name == name))
+    if name in section:
+        return section[name]
+    for setting in settings:  # several times faster than a generator
+        if setting.name == name:
+            return setting.default
+    raise KeyError(name)
 
 
 def structure(description: str, settings: Iterable[Setting]) -> dict[str, Any]:

@@ -192,7 +192,12 @@ def from_document(
     errors += paths.faults
     if me is None or errors:
         raise ConfigError(str(path), _problems(value, errors))
-    config = build.config(parts, me, file, paths)
+    return with_warnings(build.config(parts, me, file, paths), document)
+
+
+def with_warnings(config: Config, document: Document) -> Config:
+    """Return a valid document's configuration with the warnings that apply on this host now."""
+    parts = PartialDocument(document.value)
     interfaces = [name for _, name in socket.if_nameindex()]
     host = Host(
         interfaces=interfaces,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import socket
 from collections.abc import Container, Iterable, Mapping, Sequence
@@ -9,7 +10,7 @@ from typing import NamedTuple, Protocol
 
 from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_local
-from flip.config.loading import from_document, read_document
+from flip.config.loading import from_document, read_document, with_warnings
 from flip.config.parsing.document import Document
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
@@ -97,17 +98,36 @@ class HostAccess(Protocol):
         """Return warnings about units, each with its system; see `flip.units.hazards`."""
 
 
+class _Validated(NamedTuple):
+    """A configuration, and the hash of the document and the node ID from which it was built."""
+
+    source: bytes
+    config: Config
+
+
 class LocalHost:
     """The `HostAccess` implementation for the real host."""
 
     def __init__(self, path: str) -> None:
         self.path = path
+        self._validated: _Validated | None = None  # the latest
 
     def read(self) -> Document:
         return read_document(self.path)
 
     def configure(self, document: Document, id: str | None) -> Config:
-        return from_document(self.path, document, id)
+        """Validate a document, unless it is the previous one; always renew the warnings.
+
+        Each step of a change loads the same settings, in a thread that slows the event loop.
+        """
+        # Unlike `==`, the text distinguishes 1 from true.
+        source = hashlib.sha256(repr((document.value, document.faults, id)).encode()).digest()
+        previous = self._validated  # read once, because several threads call this method
+        if previous is not None and previous.source == source:
+            return with_warnings(previous.config, document)
+        config = from_document(self.path, document, id)
+        self._validated = _Validated(source, config)
+        return config
 
     def programs(self, config: Config) -> Programs:
         places = os.environ.get("PATH", os.defpath)
