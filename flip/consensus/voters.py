@@ -74,6 +74,8 @@ def longer_leases(
     """
     prolonged = {name for name, _ in voter.outgoing(now)}
     for name, former in before.systems.items():
+        if former == after.systems.get(name):
+            continue
         wait = voter.longer_lease_left(former, now) if former.exclusive else 0.0
         if wait > 0 and _ends_grants(former, after.systems.get(name)):
             yield ValidationIssue(

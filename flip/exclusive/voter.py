@@ -256,11 +256,13 @@ class _Ledger:
 
     def _renewable_claims(self, node: str, system: str, lease: int) -> Iterator[Numbered]:
         """Yield the claims of `node` that `Voter.request` would renew without a disk write."""
-        for point, grant in self.grants().items():
-            name, datum = point
-            if name != system or grant.node != node or grant.lease < lease:
+        grants = self.grants()
+        for datum in self._systems[system].data:
+            point = system, datum
+            grant = grants.get(point)
+            if grant is None or grant.node != node or grant.lease < lease:
                 continue
-            if datum not in self._systems[name].data or point in self._awarded:
+            if point in self._awarded:
                 continue
             history = self._histories.get((point, node))
             # A grant of an earlier run has no history until its holder names the claim again.

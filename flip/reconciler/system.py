@@ -436,6 +436,8 @@ class SystemReconciler:
 
     def consider(self) -> None:
         """Decide on the next batch of marked data points; `run_hooks` starts the hooks."""
+        if not self._due:
+            return
         paced = self._paced
         if paced and self._hook_queue.full:
             return
@@ -600,9 +602,9 @@ class SystemReconciler:
 
     def run_hooks(self) -> None:
         """Start the queued hooks that may run now; their claims must already be published."""
-        situations = self._situations()
         downs = self._handover.release_limit(len(self._points))
-        self._dispatcher.start_queued(situations, release_limit=downs)
+        if self._hook_queue.outstanding:
+            self._dispatcher.start_queued(self._situations(), release_limit=downs)
         if self._paced and not self._hook_queue.full:  # otherwise the end of a batch asks
             self._due.ask()
         self._backlog.advance()

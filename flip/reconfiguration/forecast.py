@@ -37,6 +37,7 @@ from flip.reconfiguration.forecast_checks import FailingCheck, disqualifies, fai
 from flip.reconfiguration.forecast_obstacles import (
     ALL_DATA,
     dormant_data,
+    failed_starts,
     held_data,
     interface_obstacles,
     is_release_failing,
@@ -363,6 +364,13 @@ class _Forecaster:
         self._findings = findings
         self._failed = failed
         self._exclusions = _Exclusions(parts, loaded, findings, failed)
+        # A faulty interface explains a system's failures, so they say nothing about the hook.
+        with_faulty_interface = {fault.system for fault in findings.faults_before}
+        self._with_failed_starts = [
+            running
+            for name, running in self._running.items()
+            if name not in with_faulty_interface and failed_starts(running)
+        ]
 
     def forecast(self) -> Forecast:
         """Return the host's forecast."""
@@ -470,10 +478,7 @@ class _Forecaster:
         Every running system counts, because the change may move its data points to this one.
         """
         alive = self._hooks[system.name]["alive"]
-        with_faulty_interface = {fault.system for fault in self._findings.faults_before}
-        for name, running in self._running.items():
-            if name in with_faulty_interface:
-                continue  # that explains its failures, so they say nothing about the hook
+        for running in self._with_failed_starts:
             if (obstacle := start_obstacle(running, system, alive)) is not None:
                 yield obstacle
 

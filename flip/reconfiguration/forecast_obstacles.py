@@ -81,13 +81,20 @@ def start_obstacle(running: SystemReconciler, system: System, alive: Hook) -> Im
     return Impediment("its resources fail to start", data, fails=True, presumed=True)
 
 
+def failed_starts(running: SystemReconciler) -> list[str]:
+    """Return the data points whose `alive` is failing, or else has failed since it last worked."""
+    return running.failing_starts() or sorted(_failed_members(running))
+
+
+def _failed_members(running: SystemReconciler) -> Mapping[str, tuple[str, ...]]:
+    """Return each data point's members when `alive` failed; any success clears this record."""
+    return running.durations.failed.get(running.hooks["alive"], {})
+
+
 def _recurring_failures(running: SystemReconciler, after: System) -> list[str]:
     """Return the data points whose `alive` has failed, unless a change removes the likely cause."""
-    # By data point, its members when it failed. Any success of `alive` clears this record.
-    failed_members = running.durations.failed.get(running.hooks["alive"], {})
-    failed = running.failing_starts()
-    if not failed:
-        failed = sorted(failed_members)
+    failed_members = _failed_members(running)
+    failed = failed_starts(running)
     return [datum for datum in failed if _fails_again(datum, running.system, after, failed_members)]
 
 
