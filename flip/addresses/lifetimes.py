@@ -6,7 +6,7 @@ argument for exclusive systems.
 - In an ordinary system, the lifetime is the `kernel_lease` setting, or infinite without one.
 - In an exclusive system, each data point has a *deadline*, which follows from the lease voters'
   grants. Its addresses must expire by its *end*, which is earlier by the *sweep*: the time that the
-  kernel needs to remove all addresses of the system.
+  kernel needs to remove the addresses of all systems with that lease, which expire together.
 - With `shared_lease`, a system's addresses expire together with one loopback address, its *anchor*,
   so that one renewal covers them all.
 
@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import NamedTuple
@@ -101,6 +101,9 @@ class Lifetimes:
         self._voter_leases = {  # the `lease` setting, by exclusive system
             name: system.lease for name, system in systems.items() if system.exclusive
         }
+        self._armed_by_lease: Counter[float | None] = Counter()  # data points with a deadline
+        for name, deadlines in self._deadlines.items():
+            self._count_armed(name, len(deadlines))
         self.anchors = {
             name: self.anchors.get(name) or str(ANCHORS[self._rng.randrange(ANCHORS.num_addresses)])
             for name, system in systems.items()
@@ -121,14 +124,21 @@ class Lifetimes:
 
     def arm(self, system: str, data: Iterable[str], deadline: float) -> None:
         """Set the release deadline of data points; a margin later a peer may be granted them."""
-        self._deadlines[system].update(dict.fromkeys(data, deadline))
+        deadlines = self._deadlines[system]
+        armed_before = len(deadlines)
+        deadlines.update(dict.fromkeys(data, deadline))
+        self._count_armed(system, len(deadlines) - armed_before)
         self._distinct.pop(system, None)
 
     def disarm(self, point: Point) -> None:
         """Drop the deadline of a released data point."""
         system, datum = point
-        self._deadlines[system].pop(datum, None)
+        if self._deadlines[system].pop(datum, None) is not None:
+            self._count_armed(system, -1)
         self._distinct.pop(system, None)
+
+    def _count_armed(self, system: str, difference: int) -> None:
+        self._armed_by_lease[self._voter_leases.get(system)] += difference
 
     @property
     def armed(self) -> int:
@@ -172,7 +182,7 @@ class Lifetimes:
         return (self._sorted_deadlines(system)[0] if shared else deadline) - self._sweep(system)
 
     def _sweep(self, system: str) -> float:
-        return sweep(len(self._deadlines[system]))
+        return sweep(self._armed_by_lease[self._voter_leases.get(system)])
 
     def interval(self, system: str) -> float:
         """Return a system's renewal interval in seconds, or 0 if its lifetimes are infinite."""

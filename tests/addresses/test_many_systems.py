@@ -123,6 +123,19 @@ class ExclusiveSystemsTests(ManySystemsCase):
         self.pass_time(1)
         assert_that(self.renewed(), equal_to({FIRST: 3}))
 
+    def test_deadline_allows_for_removing_the_addresses_of_all_systems_with_its_lease(self):
+        data = [str(number) for number in range(499)]
+        for name, ip in IPS.items():
+            self.lifetimes.arm(name, [ip, *data], 10.0)
+        assert_that(self.lifetimes.by(("s1", FIRST)), equal_to(8.5))
+        self.change("s1", exclusive=True, lease=9.0)
+        assert_that(self.lifetimes.by(("s1", FIRST)), equal_to(10.0))
+        assert_that(self.lifetimes.by(("s2", IPS["s2"])), equal_to(8.65))
+        for name in IPS:
+            for datum in data:
+                self.lifetimes.disarm((name, datum))
+        assert_that(self.lifetimes.by(("s2", IPS["s2"])), equal_to(10.0))
+
     def test_change_keeps_the_renewals_of_other_systems(self):
         self.renew_all()
         (group,) = self.managed.groups["s2"]

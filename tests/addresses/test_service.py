@@ -34,6 +34,11 @@ class LifecycleTests(AddressesCase):
         (mine,) = self.claims()
         assert_that([self.claims(), self.kernel.ips()], equal_to([{mine: "HELD"}, [mine]]))
 
+    def test_kernel_lease_that_ran_out_in_a_stall_is_an_event(self) -> None:
+        self.build(kernel_lease=3)
+        self.clock.advance(4)
+        assert_that(self.notes, equal_to(["address-expired"]))
+
     def test_kernel_learns_the_vips(self) -> None:
         self.build()
         assert_that(self.kernel.expected_vips, equal_to({ONE, TWO, THREE}))
