@@ -98,11 +98,10 @@ def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
     """
     # By former system, the resources that it no longer has.
     lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
+    reduced = [name for name in lost if lost[name]]
     by_system = {}
     for name, resources in after.items():
-        donors = [
-            former for former in lost if lost[former] and not lost[former].isdisjoint(resources)
-        ]
+        donors = [former for former in reduced if not lost[former].isdisjoint(resources)]
         is_new = name not in before
         if is_new or (donors and _has_passed_on(before[name], lost[name], after)):
             by_system[name] = donors

@@ -268,8 +268,10 @@ class NotifyScriptRunner:
                 if self._systems.pop(name, None):
                     self._queue.discard([name])
                 continue
-            role = self._initial_role(name)
-            system = self._systems.setdefault(name, _System(scripts, role, reported=role))
+            if name not in self._systems:
+                role = self._initial_role(name)
+                self._systems[name] = _System(scripts, role, reported=role)
+            system = self._systems[name]
             listed[name] = members_of(config.systems[name]) | _services(scripts)
             if _are_runnable(scripts) and not _are_runnable(system.scripts):
                 now_runnable.append(name)

@@ -20,6 +20,7 @@ in the table of `_Exclusions`, and a change to the gossiped state needs the same
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -36,12 +37,12 @@ from flip.reconciler.eligibility import Exclusion
 from flip.reconfiguration.forecast_checks import FailingCheck, disqualifies, failing_checks
 from flip.reconfiguration.forecast_obstacles import (
     ALL_DATA,
+    KnownRunTimes,
     dormant_data,
     failed_starts,
     held_data,
     interface_obstacles,
     is_release_failing,
-    run_times,
     start_obstacle,
 )
 from flip.reconfiguration.inspection import (
@@ -486,7 +487,11 @@ class _Forecaster:
         """Return the known run times of a changed system's hooks, if a timeout limits them."""
         if not system.has_timed_hooks or self._is_unchanged(system):
             return {}
-        return run_times(self._running.values(), system, self._hooks.get(system.name, {}))
+        return self._known_run_times.of(system, self._hooks.get(system.name, {}))
+
+    @cached_property
+    def _known_run_times(self) -> KnownRunTimes:
+        return KnownRunTimes(self._running.values())
 
     def _is_unchanged(self, system: System) -> bool:
         return system == self._parts.config.systems.get(system.name)

@@ -14,7 +14,7 @@ from the new one. The *members* of a data point are its resources; only a group 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 
 from flip.config import System
 from flip.programs.call import Hook
@@ -25,6 +25,7 @@ from flip.wire.claims import Phase
 from flip.wire.forecast import Impediment
 
 ALL_DATA: tuple[str, ...] = ()  # as the `data` of an `Impediment`: every data point of the system
+TIMED_EVENTS = ("alive", "down")
 
 
 def held_data(running: SystemReconciler | None) -> set[str]:
@@ -115,40 +116,48 @@ def _fails_again(
     return set(suspects).issubset(after.points[datum].members)
 
 
+class KnownRunTimes:
+    """The seconds that each hook has taken for each member, in whichever system it ran."""
+
+    def __init__(self, running_systems: Iterable[SystemReconciler]) -> None:
+        # By event, and by the program as it was resolved, or as it was configured.
+        self._by_program: dict[tuple[str, Hashable], dict[str, float]] = {}
+        self._by_setting: dict[tuple[str, Hashable], dict[str, float]] = {}
+        for running in running_systems:
+            for event in TIMED_EVENTS:
+                hook = running.hooks[event]
+                setting = getattr(running.system, event)
+                by_member = running.durations.known(hook, event)
+                self._by_program.setdefault((event, hook.recorded), {}).update(by_member)
+                self._by_setting.setdefault((event, setting), {}).update(by_member)
+
+    def of(self, system: System, hooks: Mapping[str, Hook]) -> dict[str, dict[str, float]]:
+        """Return the seconds that a new system's hooks are known to take, by event and data point.
+
+        A data point takes the sum of its members, and an unknown member as long as the fastest one.
+        If `alive` has taken 1 s for a and 3 s for b, it takes 5 s for the group of a, b and c.
+
+        :param hooks: those of the new system, by event; empty if this node does not serve it.
+        """
+        times = {}
+        for event in TIMED_EVENTS:
+            by_member = self._by_setting.get((event, getattr(system, event)), {})
+            if event in hooks:
+                by_member = by_member | self._by_program.get((event, hooks[event].recorded), {})
+            if by_member:
+                fastest = min(by_member.values())
+                times[event] = {
+                    point.id: sum(by_member.get(member, fastest) for member in point.members)
+                    for point in system.points.values()
+                }
+        return times
+
+
 def run_times(
     running_systems: Collection[SystemReconciler], system: System, hooks: Mapping[str, Hook]
 ) -> dict[str, dict[str, float]]:
-    """Return the seconds that a new system's hooks are known to take, by event and data point.
-
-    A data point takes the sum of its members, and an unknown member as long as the fastest one. If
-    `alive` has taken 1 s for a and 3 s for b, it takes 5 s for the group of a, b and c.
-
-    :param hooks: those of the new system, by event; empty if this node is not one of its servers.
-    """
-    times = {}
-    for event in ("alive", "down"):
-        by_member = _member_times(running_systems, system, event, hooks.get(event))
-        if by_member:
-            fastest = min(by_member.values())
-            times[event] = {
-                point.id: sum(by_member.get(member, fastest) for member in point.members)
-                for point in system.points.values()
-            }
-    return times
-
-
-def _member_times(
-    running_systems: Iterable[SystemReconciler], system: System, event: str, hook: Hook | None
-) -> dict[str, float]:
-    """Return the seconds that a hook has taken for each member, in whichever system it ran."""
-    by_member: dict[str, float] = {}
-    for running in running_systems:
-        running_hook = running.hooks[event]
-        same_program = hook is not None and hook.recorded == running_hook.recorded
-        same_setting = getattr(running.system, event) == getattr(system, event)
-        if same_program or same_setting:
-            by_member |= running.durations.known(running_hook, event)
-    return by_member
+    """Return `KnownRunTimes.of` for one system; programs for an earlier release may call this."""
+    return KnownRunTimes(running_systems).of(system, hooks)
 
 
 def is_release_failing(running: SystemReconciler) -> bool:

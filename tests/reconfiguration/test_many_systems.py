@@ -2,10 +2,11 @@
 
 import copy
 
-from hamcrest import assert_that, empty, equal_to, has_item
+from hamcrest import assert_that, empty, equal_to, has_item, less_than_or_equal_to
 
 from flip.exclusive.voter import Voter
 from flip.reconciler import system as system_module
+from flip.reconciler.attempts import RunTimes
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconfiguration import forecast
 from flip.simulation.health import SimulatedProber
@@ -150,6 +151,13 @@ class UnchangedSystemTests(ReconfigurationCase):
         self.add_data_point()
         assert_that({system.name for system in failures}, empty())
         assert_that({system.name for system in leases} & OTHERS.keys(), empty())
+
+    def test_a_review_of_many_changed_systems_reads_each_run_time_once(self):
+        read = self.record(RunTimes, "known")
+        added = {f"new{number}": HOOKS | {"data": [f"job{number}"]} for number in range(10)}
+        self.apply(with_systems(self.file, edited=EDITED, **added))
+        hooks = len(HOOKS) * len(self.file["cluster"]["system"]) * len(self.file["servers"])
+        assert_that(len(read), less_than_or_equal_to(hooks))
 
     def test_a_pass_prepares_no_decision_for_a_system_with_nothing_to_do(self):
         prepared = self.record(system_module, "Situations")
