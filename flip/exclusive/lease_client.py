@@ -348,9 +348,11 @@ class LeaseClient:
 
     def _schedule(self) -> None:
         """Schedule the next retry and the next check for expired leases."""
-        if any(permit.claimant.active for permit in self.permits.values()):
-            pause = self._timeout / FEWEST_TRIES
-            self._timers.by(self._clock.seconds() + pause, self._ask_again)
+        retry_at = self._clock.seconds() + self._timeout / FEWEST_TRIES
+        due = self._timers.deadline(self._ask_again)
+        is_scheduled = due is not None and due <= retry_at  # saves a search for each answer
+        if not is_scheduled and any(permit.claimant.active for permit in self.permits.values()):
+            self._timers.by(retry_at, self._ask_again)
         if not self._timers.pending(self._check_lapses):
             ends = [permit.ends() for permit in self.permits.values()]
             first = min((end for end in ends if end is not None), default=None)

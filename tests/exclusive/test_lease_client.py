@@ -22,6 +22,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config.values import ERA
 from flip.exclusive import lease_client
 from flip.exclusive.claim_numbers import ClaimNumberSource
+from flip.exclusive.claimant import Claimant
 from flip.exclusive.lease import NOTICE, LeaseTerms, claims_hash
 from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.lease_permit import LeasePermit
@@ -126,6 +127,14 @@ class RequestTests(LeaseClientTestCase):
             assert_that([request.system, request.lease], equal_to(["ip", 5000]))
             assert_that(request.points, equal_to((("a", FIRST),)))
         assert_that(len({request.nonce for _, request in requests}), equal_to(3))
+
+    def test_an_answer_does_not_search_the_systems_while_a_renewal_is_scheduled(self) -> None:
+        self.permit.pursue("a")
+        self.clock.advance(0)
+        searched: list[Claimant] = []
+        self.patch(Claimant, "active", property(searched.append))
+        self.grant("flip1", "flip2")
+        assert_that([self.permit.permitted("a"), searched], equal_to([True, []]))
 
     def test_simultaneous_claims_share_one_request(self) -> None:
         self.permit.pursue("a")
