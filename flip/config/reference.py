@@ -141,6 +141,7 @@ without `voters` |
 - a key that is a known example or placeholder, world-readable or under 16 characters;
 - a witness that has no tie to break, or could give quorum to both halves;
 - an even number of voters;
+- more exclusive systems than are [tested](exclusive.md#number-of-systems);
 - a missing interface;
 - a route or rule whose interface or `src` is missing;
 - a route that would outlive its address's lease;

@@ -48,6 +48,28 @@ class MemoryTests(ConfigurationCase):
         assert_that(self.warnings(), empty())
 
 
+class ExclusiveCountTests(ConfigurationCase):
+    """More exclusive systems than flip is tested with."""
+
+    def declare(self, count: int, *, exclusive: bool = True) -> list[str]:
+        """Return the warnings about the number of systems, if two servers list half each."""
+        names = [f"s{n}" for n in range(count)]
+        for name in names:
+            self.systems[name] = self.systems["ip"] | {"data": [name], "exclusive": exclusive}
+        self.servers["flip"]["systems"] = ["ip", *names[::2]]
+        self.servers["flip1"]["systems"] = ["ip", *names[1::2]]
+        return [warning for warning in self.warnings() if "tested" in warning]
+
+    def test_tested_number_and_ordinary_systems_do_not_warn(self) -> None:
+        assert_that(self.declare(100), empty())
+        assert_that(self.declare(101, exclusive=False), empty())
+
+    def test_one_more_in_the_cluster_warns_once(self) -> None:
+        (warning,) = self.declare(101)
+        expected = "cluster.system: 101 systems are exclusive, but flip is tested with at most 100."
+        assert_that(warning, starts_with(expected))
+
+
 class LeaseTests(ConfigurationCase):
     """Leases that expire before the kernel has renewed all addresses."""
 
@@ -546,7 +568,8 @@ class SizeTests(ConfigurationCase):
         self.description["max_packet"] = 600
         expected = (
             "max_packet: a server's system names require packets of up to 729 bytes; increase it"
-            " to that size, or peers learn of hook failures late"
+            " to that size, or peers learn of a drain or a failure seconds late, which delays the"
+            " takeover"
         )
         assert_that(self.warnings(), equal_to([expected]))
 

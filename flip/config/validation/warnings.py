@@ -50,6 +50,7 @@ SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address 
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
 SWEEPING = 0.15  # the fraction of an exclusive lease that removing the addresses may take
+TESTED_EXCLUSIVE = 100  # exclusive systems per cluster; `make many-systems` measures that many
 SHORT_PING = 0.01  # seconds
 _PINGS_PER_PROBE = 6  # rule D2 of the failure detector
 IN_MEMORY = {"tmpfs", "ramfs"}  # file system types
@@ -157,6 +158,21 @@ def voters(config: Config, host: Host) -> Iterator[ValidationIssue]:
             limit = "no failure" if count == 2 else f"no more failures than {count - 1} voters"
             message = f"an even number of voters ({count}) tolerates {limit}; use {count + 1}"
             yield ValidationIssue(("cluster", "system", name, "voters"), message)
+
+
+def exclusive_count(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of more exclusive systems than are tested.
+
+    The whole cluster counts, because a server also votes on systems that it does not list.
+    """
+    count = sum(system.exclusive for system in config.systems.values())
+    if count > TESTED_EXCLUSIVE:
+        message = (
+            f"{count} systems are exclusive, but flip is tested with at most {TESTED_EXCLUSIVE}."
+            " On a busy host, lease renewals may fall behind, which interrupts working resources;"
+            " put data points with the same settings into one system, or split the cluster"
+        )
+        yield ValidationIssue(("cluster", "system"), message)
 
 
 def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -511,7 +527,7 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"
-            " size, or peers learn of hook failures late"
+            " size, or peers learn of a drain or a failure seconds late, which delays the takeover"
         )
         yield ValidationIssue(("max_packet",), message)
 
@@ -533,6 +549,7 @@ RULES: tuple[WarningRule, ...] = (
     quorum,
     witness,
     voters,
+    exclusive_count,
     key,
     interfaces,
     routes,
