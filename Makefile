@@ -32,7 +32,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
-.PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures pacemaker clean
+.PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems pacemaker clean
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -154,6 +154,9 @@ failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install
 
 partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
+
+many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 12 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems
 
 pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (root; about 15 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.pacemaker

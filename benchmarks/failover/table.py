@@ -162,6 +162,21 @@ def _outcomes(results: Iterable[Result], program: str, fault: str) -> list[Outco
     return [one for trial, one in results if (trial.program, trial.fault) == (program, fault)]
 
 
+def median_and_range(values: Sequence[float], places: int) -> str:
+    """Format the median of some values, with their range if they differ."""
+    if not values:
+        return NOTHING
+    middle = f"{median(values):.{places}f}"
+    extent = value_range(values, places)
+    return middle if extent == middle else f"{middle} ({extent})"
+
+
+def value_range(values: Sequence[float], places: int) -> str:
+    """Format the lowest and the highest of some values."""
+    lowest, highest = f"{min(values):.{places}f}", f"{max(values):.{places}f}"
+    return lowest if lowest == highest else f"{lowest}-{highest}"
+
+
 def markdown(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return the lines of a table whose first row is the heading."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

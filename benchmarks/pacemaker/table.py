@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.failover.table import NOTHING, markdown
+from benchmarks.failover.table import NOTHING, markdown, median_and_range, value_range
 from benchmarks.pacemaker.results import FLIP, PACEMAKER, Results
 
 NAMES = {PACEMAKER: "Pacemaker", FLIP: "flip"}
@@ -42,23 +42,10 @@ def report(results: Mapping[str, Results]) -> list[str]:
     for key, row in ROWS.items():
         samples = {name: measured.samples.get(key, []) for name, measured in results.items()}
         if any(samples.values()):
-            cells = [_cell(values, row.places) for values in samples.values()]
+            cells = [median_and_range(values, row.places) for values in samples.values()]
             table.append([row.title, *cells, _winner(samples, row.places)])
     conditions = [_conditions(name, measured) for name, measured in results.items()]
     return [*markdown(table), "", *conditions]
-
-
-def _cell(values: Sequence[float], places: int) -> str:
-    if not values:
-        return NOTHING
-    middle = f"{median(values):.{places}f}"
-    extent = _range(values, places)
-    return middle if extent == middle else f"{middle} ({extent})"
-
-
-def _range(values: Sequence[float], places: int) -> str:
-    lowest, highest = f"{min(values):.{places}f}", f"{max(values):.{places}f}"
-    return lowest if lowest == highest else f"{lowest}-{highest}"
 
 
 def _winner(samples: Mapping[str, Sequence[float]], places: int) -> str:
@@ -78,6 +65,6 @@ def _conditions(name: str, measured: Results) -> str:
     if measured.lease is not None:
         facts.append(f"lease {measured.lease:g} s")
     if measured.loads:
-        facts.append(f"load average {_range(measured.loads, 1)}")
+        facts.append(f"load average {value_range(measured.loads, 1)}")
     facts.append(f"on two hosts at {measured.overlaps} of {measured.starts} starts of the service")
     return f"- {NAMES[name]}: {'; '.join(facts)}."

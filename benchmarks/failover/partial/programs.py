@@ -76,10 +76,15 @@ class TrackingKeepalived(Keepalived):
 
 
 class ImportedFlip(Flip):
-    """Runs what `flip import` makes of keepalived's files; a pair's witness is the client."""
+    """Runs what `flip import` makes of keepalived's files; a pair's witness is the client.
+
+    :cvar source: the program that writes those files.
+    """
+
+    source: type[Keepalived] = TrackingKeepalived
 
     def configuration(self) -> dict[str, Any]:
-        TrackingKeepalived(self.network, self.addresses, self.directory).configure()
+        self.source(self.network, self.addresses, self.directory).configure()
         nodes = range(len(self.network.nodes))
         output = self.directory / "imported"
         arguments = [str(node_file(self, node, ".conf")) for node in nodes]

@@ -1,0 +1,1 @@
+"""The cost of many systems, beside one large system and beside keepalived."""
