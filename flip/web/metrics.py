@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from copy import copy
 from itertools import accumulate, product
 from typing import Any
 
@@ -31,11 +32,12 @@ from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.problems import failing_data
 from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.owner_metrics import owner_metrics
-from flip.web.response import Response
+from flip.web.response import Response, Steps
 from flip.wire.eligibility import ExclusionCause
 
 # prometheus_client has no constant with this value in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
+STEP = 2000  # samples that are formatted before the event loop gets a turn; about 15 ms
 DROPPED = "dropped_"  # prefix of the counters of rejected packets
 # The counters of the other lost packets: socket errors in sending and in receiving, packets that
 # were read too late, and those that a stopping node ignores.
@@ -101,6 +103,27 @@ class MoveCounter:
         yield unserved
 
 
+class _FamilyPart:
+    """A collector of up to `STEP` samples of a family, beginning at the index `start`."""
+
+    def __init__(self, family: Any, start: int) -> None:
+        self._family = copy(family)
+        self._family.samples = family.samples[start : start + STEP]
+        self._is_first = start == 0
+        self.size = len(self._family.samples)
+
+    def collect(self) -> list[Any]:
+        return [self._family]
+
+    def text(self) -> bytes:
+        """Format the samples; only the first part has the lines HELP and TYPE."""
+        text = generate_latest(self)
+        if self._is_first:
+            return text
+        _help, _type, samples = text.split(b"\n", 2)
+        return samples
+
+
 class Metrics:
     """The Prometheus collector behind ``/metrics``.
 
@@ -120,6 +143,21 @@ class Metrics:
         """Return all metrics in the Prometheus text format."""
         body = generate_latest(self._registry)
         return Response(body, type=TEXT_FORMAT)
+
+    def steps(self) -> Steps:
+        """Compute `page` in steps, because each system adds about 100 samples."""
+        families = list(self._registry.collect())  # in one step, so that they are consistent
+        texts = []
+        formatted = 0
+        for family in families:
+            for start in range(0, max(1, len(family.samples)), STEP):
+                if formatted >= STEP:
+                    formatted = 0
+                    yield
+                part = _FamilyPart(family, start)
+                texts.append(part.text())
+                formatted += part.size
+        return Response(b"".join(texts), type=TEXT_FORMAT)
 
     def begin(self) -> None:
         """Start counting moves."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from http import HTTPStatus
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 from twisted.web.http import Request
 
 from flip.timers import Timers
@@ -26,6 +27,10 @@ class Response(NamedTuple):
     body: bytes
     code: HTTPStatus = HTTPStatus.OK
     type: bytes = b"application/json"
+
+
+# Computes a response, and yields wherever the event loop should get a turn.
+Steps = Generator[None, None, Response]
 
 
 def in_json(value: Any, code: HTTPStatus = HTTPStatus.OK) -> Response:
@@ -61,6 +66,64 @@ class TimedCache(Generic[Made]):
 
     def _forget(self) -> None:
         self._value = None
+
+
+class SteppedPage:
+    """A handler whose response takes several turns of the event loop to compute.
+
+    Requests that arrive meanwhile share the response. It is then cached as by `TimedCache`, but for
+    a multiple of only the time in its own steps.
+    """
+
+    def __init__(self, clock: IReactorTime, make: Callable[[], Steps]) -> None:
+        self._clock = clock
+        self._make = make
+        self._response: Response | None = None
+        self._waiting: dict[Request, Deferred[Response]] = {}
+        self._is_computing = False
+
+    def __call__(self, request: Request) -> Response | Deferred[Response]:
+        if self._response is not None:
+            return self._response
+        answer = Deferred[Response]()
+        self._waiting[request] = answer
+        request.notifyFinish().addErrback(lambda _: self._leave(request))
+        if not self._is_computing:
+            self._is_computing = True
+            self._step(self._make(), 0.0)
+        return answer
+
+    def _step(self, steps: Steps, spent: float) -> None:
+        """Run the next step; the earlier ones took `spent` seconds."""
+        began = self._clock.seconds()
+        try:
+            next(steps)
+        except StopIteration as end:
+            spent += self._clock.seconds() - began
+            self._response = end.value
+            self._clock.callLater(max(BRIEF, SHARE * spent), self._forget)
+            for answer in self._finish():
+                answer.callback(end.value)
+        except Exception:  # noqa: BLE001 - each waiting request logs it
+            failure = Failure()
+            for answer in self._finish():
+                answer.errback(failure)
+        else:
+            spent += self._clock.seconds() - began
+            self._clock.callLater(0, self._step, steps, spent)
+
+    def _finish(self) -> list[Deferred[Response]]:
+        """End the computation, and return the answers that clients still wait for."""
+        answers = list(self._waiting.values())
+        self._waiting.clear()
+        self._is_computing = False
+        return answers
+
+    def _leave(self, request: Request) -> None:
+        self._waiting.pop(request, None)
+
+    def _forget(self) -> None:
+        self._response = None
 
 
 class AnswerQueue:

@@ -27,7 +27,15 @@ from flip.web.connection import (
 )
 from flip.web.events import events
 from flip.web.openapi import document
-from flip.web.response import AnswerQueue, Response, TimedCache, in_json, refusal
+from flip.web.response import (
+    AnswerQueue,
+    Response,
+    SteppedPage,
+    Steps,
+    TimedCache,
+    in_json,
+    refusal,
+)
 
 if TYPE_CHECKING:
     from flip.web.metrics import Metrics
@@ -95,7 +103,7 @@ class Site:
             b"/v1/health": _ignoring_request(TimedCache(clock, self._health)),
             b"/v1/ready": _ignoring_request(self._ready),
             b"/v1/openapi.json": _ignoring_request(TimedCache(clock, lambda: in_json(document()))),
-            b"/metrics": _ignoring_request(TimedCache(clock, self._metrics_page)),
+            b"/metrics": SteppedPage(clock, self._metrics_page),
         }
 
     @property
@@ -164,10 +172,10 @@ class Site:
             return False
         return True
 
-    def _metrics_page(self) -> Response:
+    def _metrics_page(self) -> Steps:
         """Return the Prometheus metrics, or 501 if prometheus_client is missing."""
         if self._metrics is not None:
-            return self._metrics.page()
+            return (yield from self._metrics.steps())
         message = "Metrics require prometheus_client, which is not installed: pip install"
         return refusal(HTTPStatus.NOT_IMPLEMENTED, f"{message} prometheus_client")
 
