@@ -22,6 +22,7 @@ from flip.config import System
 from flip.errors import HookFailed
 from flip.kernel.addressing.scope import answers_for_other_interfaces
 from flip.kernel.addressing.sources import CUTOVER_LABEL
+from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy, is_macvlan
@@ -238,16 +239,18 @@ def _is_unmanaged_at(address: Address, assigned: Assigned, place: AddressLocatio
     )
 
 
-def unmanaged_here(system: System) -> list[Address]:
+def unmanaged_here(system: System, table: Table | None = None) -> list[Address]:
     """Return a system's addresses that are on this host but were not added by flip.
 
     flip recognizes its own addresses by their label, or by their mark, which exists since Linux
     5.18 and which the `ip_up` hook never sets. Where they have neither, an address that matches the
     configuration exactly is assumed to be flip's.
 
+    :param table: this host's addresses, if the caller has already listed them.
     :raises AddressError: the addresses cannot be listed.
     """
-    table = listed()
+    if table is None:
+        table = listed()
     unmanaged = []
     for ip, vip in data_of(system):
         here = table.places(ip)

@@ -1,8 +1,27 @@
-"""The host checks of `flip check` for routes and rules."""
+"""The host checks of `flip check` for addresses, routes and rules."""
+
+from unittest import mock
 
 from hamcrest import assert_that, contains_string, equal_to
 
+from flip.kernel import blocking
 from tests.cli.case import CommandCase
+
+
+class AddressCheckTests(CommandCase):
+    def listings(self, count):
+        """Return how often the check of `count` systems lists the host's addresses."""
+        common = {"type": "failover", "provider": "address"}
+        names = ["ip", *(f"s{n}" for n in range(1, count))]
+        systems = {name: {**common, "data": [f"198.51.100.{n}"]} for n, name in enumerate(names, 1)}
+        self.description["cluster"] = {"config": {"interface": "lo"}, "system": systems}
+        self.description["servers"]["flip"]["systems"] = names
+        with mock.patch.object(blocking, "table_of", wraps=blocking.table_of) as table_of:
+            assert_that(self.flip("check", "-c", self.write()), equal_to(0))
+        return table_of.call_count
+
+    def test_more_systems_need_no_more_listings(self):
+        assert_that(self.listings(10), equal_to(self.listings(2)))
 
 
 class RouteCheckTests(CommandCase):

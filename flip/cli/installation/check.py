@@ -285,35 +285,41 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
 
     host = LocalHost(str(config.path))
     detected = detected_systems(host, config)
-    for name, (system, problem) in detected.items():
+    for name, (_, problem) in detected.items():
         if problem is not None:
             message = f"cannot be detected: {problem}. This node is ineligible until that changes"
             yield ValidationIssue(("cluster", "system", name, "config", "interface"), message)
-        if sets_addresses(system):
-            yield from _unmanaged_addresses(system)
     systems = [system for system, _ in detected.values()]  # with their detected interfaces
+    yield from _unmanaged_addresses(list(filter(sets_addresses, systems)))
     # The addresses that the kernel would reject; no change is under review, so before is after.
     for rejection in rejections(host, before=config, after=config, systems=systems):
         message = f"this host cannot serve {few(rejection.data)}: {rejection.reason}"
         yield ValidationIssue(("cluster", "system", rejection.system, "data"), message)
 
 
-def _unmanaged_addresses(system: System) -> Iterator[ValidationIssue]:
+def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssue]:
     """Yield a warning for configured VIPs that are on this host but were not added by flip."""
     from flip.addresses.unmanaged import is_identical, unmanaged_here, unmanaged_warning
     from flip.addresses.view import data_of
     from flip.cutover.daemons import PROGRAMS, runs_here
+    from flip.kernel.blocking import listed
 
+    if not systems:
+        return
     try:
-        unmanaged = unmanaged_here(system)
+        table = listed()
+        found = [(system, unmanaged_here(system, table)) for system in systems]
     except AddressError:
         return  # the node reports this error when it starts
-    if unmanaged:
+    affected = [(system, unmanaged) for system, unmanaged in found if unmanaged]
+    if not affected:
+        return
+    daemon = next(filter(runs_here, PROGRAMS), None)
+    for system, unmanaged in affected:
         configured = dict(data_of(system))
         identical = {
             address for address in unmanaged if is_identical(address, configured[address.ip])
         }
-        daemon = next(filter(runs_here, PROGRAMS), None)
         message = unmanaged_warning(unmanaged, identical=identical, daemon=daemon)
         yield ValidationIssue(("cluster", "system", system.name, "data"), message)
 
