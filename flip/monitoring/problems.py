@@ -262,8 +262,9 @@ def _repeats(status: NodeStatus, alarm: AlarmFields) -> bool:
 
 def _escalated(status: NodeStatus, alarm: AlarmFields) -> AlarmFields:
     """Make a rejection critical if it stands for data points that may not be served at all."""
-    unserved = any(system["unserved"] for system in status.get("data", {}).values())
-    if alarm["code"] == AlarmCode.NODE_REJECTED and unserved:
+    if alarm["code"] != AlarmCode.NODE_REJECTED:
+        return alarm
+    if any(system["unserved"] for system in status.get("data", {}).values()):
         return {**alarm, "severity": "critical"}
     return alarm
 

@@ -8,7 +8,7 @@ see the worst state among a system's causes, and the sum of the penalties of its
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
@@ -47,6 +47,13 @@ class Exclusion(NamedTuple):
     subject: str = ""
 
 
+class _Standing(NamedTuple):
+    """What peers are told about a system for which this node is not eligible."""
+
+    state: EligibilityState
+    cause: ExclusionCause
+
+
 class EligibilityMemory(Memory, frozen=True):
     """The end of the flap damping. Every other cause is restored by the part that detects it."""
 
@@ -76,11 +83,14 @@ class Eligibility:
         self._membership = membership
         self._systems = tuple(systems)
         self.exclusions: dict[Exclusion, str] = {}
+        # Both are derived from `exclusions`; only `_record` and `_forget` change the three.
+        self._by_system: dict[str, dict[Exclusion, str]] = {}
+        self._standings: dict[str, _Standing] = {}
         self._timers = Timers(clock)
         # The exclusions from all systems, by cause and subject: the message (None for the cause's
         # own) and the end (None without a limit). `switch` extends them to added systems.
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
-        self._penalties: dict[tuple[str, str], int] = {}  # by system and health check
+        self._penalties: dict[str, dict[str, int]] = {}  # by system and health check
         self._unproven: set[Exclusion] = set()  # see `add`
 
     def switch(self, systems: Iterable[str]) -> None:
@@ -113,26 +123,16 @@ class Eligibility:
     @property
     def ineligible(self) -> tuple[str, ...]:
         """The sorted names of the systems for which this node is ineligible."""
-        return tuple(sorted({exclusion.system for exclusion in self.exclusions}))
+        return tuple(sorted(self._standings))
 
     @property
     def advertised_states(self) -> list[EligibilityState]:
         """The advertised state for each system in `ineligible`, in the same order."""
-        return [
-            max(
-                exclusion.cause.advertised
-                for exclusion in self.exclusions
-                if exclusion.system == system
-            )
-            for system in self.ineligible
-        ]
+        return [self._standings[system].state for system in self.ineligible]
 
     def state(self, system: str) -> EligibilityState:
         """Return the worst eligibility state among a system's causes."""
-        states = (
-            exclusion.cause.state for exclusion in self.exclusions if exclusion.system == system
-        )
-        return max(states, default=EligibilityState.FIT)
+        return max((cause.state for cause in self._causes(system)), default=EligibilityState.FIT)
 
     def state_name(self, system: str) -> str:
         """Return the name under which operators are shown this node's state."""
@@ -148,7 +148,10 @@ class Eligibility:
         return max((cause.state for cause in causes), default=EligibilityState.FIT)
 
     def _causes(self, system: str) -> set[ExclusionCause]:
-        return {exclusion.cause for exclusion in self.exclusions if exclusion.system == system}
+        return {exclusion.cause for exclusion in self._exclusions_from(system)}
+
+    def _exclusions_from(self, system: str) -> Mapping[Exclusion, str]:
+        return self._by_system.get(system, {})
 
     def advertised_cause(self, system: str) -> ExclusionCause:
         """Return the cause that peers are given for this node's state in a system."""
@@ -162,17 +165,20 @@ class Eligibility:
 
     def penalty(self, system: str) -> int:
         """Return the sum of the penalties that currently demote this node in a system."""
-        return sum(amount for (name, _), amount in self._penalties.items() if name == system)
+        return sum(self._penalties.get(system, {}).values())
 
     def penalized(self, system: str) -> frozenset[str]:
         """Return the names of the health checks that make up `penalty`."""
-        return frozenset(check for name, check in self._penalties if name == system)
+        return frozenset(self._penalties.get(system, ()))
 
     def penalize(self, system: str, check: str, amount: int) -> None:
         """Set the penalty that a health check imposes; 0 removes it."""
-        before = self._penalties.pop((system, check), 0)
+        by_check = self._penalties.pop(system, {})
+        before = by_check.pop(check, 0)
         if amount:
-            self._penalties[system, check] = amount
+            by_check[check] = amount
+        if by_check:
+            self._penalties[system] = by_check
         if amount > before:
             self.declare()
         if amount != before:
@@ -180,17 +186,15 @@ class Eligibility:
 
     def reasons(self, system: str) -> str | None:
         """Return why this node is ineligible for a system, or None if it is eligible."""
-        messages = (
-            text for exclusion, text in self.exclusions.items() if exclusion.system == system
-        )
+        messages = self._exclusions_from(system).values()
         return "; ".join(dict.fromkeys(messages)) or None
 
     def unhealthy(self, system: str) -> dict[Exclusion, str]:
         """Return the exclusions, such as health checks and links, that make this node unhealthy."""
         return {
             exclusion: text
-            for exclusion, text in self.exclusions.items()
-            if exclusion.system == system and exclusion.cause.state is EligibilityState.UNFIT
+            for exclusion, text in self._exclusions_from(system).items()
+            if exclusion.cause.state is EligibilityState.UNFIT
         }
 
     def has(self, cause: ExclusionCause, system: str) -> bool:
@@ -225,9 +229,7 @@ class Eligibility:
         for system in systems or self._systems:
             exclusion = Exclusion(system, cause, subject)
             self._forget(exclusion)
-            self.exclusions[exclusion] = message or cause.message
-            if not proven:
-                self._unproven.add(exclusion)
+            self._record(exclusion, message or cause.message, proven=proven)
             if seconds is not None:
                 self._timers.start(seconds, self._expire, exclusion)
         self.declare()
@@ -237,9 +239,9 @@ class Eligibility:
         """End an exclusion from one system, or by default from all."""
         if system is None:
             self._general.pop((cause, subject), None)
-        for exclusion in list(self.exclusions):
-            same_reason = exclusion.cause is cause and exclusion.subject == subject
-            if same_reason and system in (None, exclusion.system):
+        candidates = self.exclusions if system is None else self._exclusions_from(system)
+        for exclusion in list(candidates):
+            if exclusion.cause is cause and exclusion.subject == subject:
                 self._forget(exclusion)
         self._scheduler.ask()
 
@@ -247,13 +249,13 @@ class Eligibility:
         """Publish the eligibility states and penalties in this node's record."""
         ineligible = self.ineligible
         penalties = self._advertised_penalties(ineligible)
-        causes = map(self.advertised_cause, ineligible)
+        causes = [self._standings[system].cause for system in ineligible]
         encoded = encode_eligibility(self.advertised_states, causes, penalties)
         self._membership.own.amend(ineligible=ineligible, standings=encoded)
 
     def _advertised_penalties(self, ineligible: tuple[str, ...]) -> dict[str, int]:
         """Return the penalties of checks, and as many for host settings as fit into the record."""
-        penalties = {system: self.penalty(system) for system, _ in self._penalties}
+        penalties = {system: self.penalty(system) for system in self._penalties}
         room = PENALTY_ROOM - sum(map(penalty_size, penalties))  # bytes left in the record
         for system in ineligible:
             if not self.has(ExclusionCause.SETTING, system):
@@ -268,16 +270,37 @@ class Eligibility:
 
     def stop(self) -> None:
         """Forget the exclusions and cancel their timers, without publishing anything."""
-        self.exclusions.clear()
+        for exclusion in list(self.exclusions):
+            self._forget(exclusion)
         self._timers.stop()
 
+    def _record(self, exclusion: Exclusion, message: str, *, proven: bool) -> None:
+        self.exclusions[exclusion] = message
+        self._by_system.setdefault(exclusion.system, {})[exclusion] = message
+        if not proven:
+            self._unproven.add(exclusion)
+        self._update_standing(exclusion.system)
+
     def _forget(self, exclusion: Exclusion) -> None:
-        self.exclusions.pop(exclusion, None)
+        if exclusion not in self.exclusions:
+            return
+        del self.exclusions[exclusion]
+        del self._by_system[exclusion.system][exclusion]
         self._unproven.discard(exclusion)
         self._timers.cancel(self._expire, exclusion)
+        self._update_standing(exclusion.system)
+
+    def _update_standing(self, system: str) -> None:
+        if causes := self._causes(system):
+            state = max(cause.advertised for cause in causes)
+            self._standings[system] = _Standing(state, self.advertised_cause(system))
+        else:
+            del self._standings[system]
+            del self._by_system[system]
 
     def _expire(self, exclusion: Exclusion) -> None:
-        message = self.exclusions.pop(exclusion)
+        message = self.exclusions[exclusion]
+        self._forget(exclusion)
         _log.info(
             "eligible for {system} again (expired: {why})", system=exclusion.system, why=message
         )

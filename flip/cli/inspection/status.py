@@ -22,6 +22,7 @@ import json
 import math
 import sys
 import time
+from collections import Counter
 from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -41,8 +42,9 @@ if TYPE_CHECKING:
     from flip.monitoring.status_types import NodeStatus
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
-MOST_LINES = 10  # per system and kind: failed and waiting data points, and address problems
+MOST_LINES = 10  # alarms per code; per system, failed or waiting data points and address problems
 MOST_POINTS = 20  # data points per table of leases or grants
+MOST_SYSTEMS = 20  # with more, only --verbose describes the addresses and leases of each
 MOST_EVENTS = 5
 NOTHING_FOUND = 1  # exit status
 INTERVAL = 2.0  # seconds between refreshes with --watch
@@ -80,7 +82,8 @@ def add(subparsers: Any) -> None:
     parser.add_argument(
         "--verbose",
         action="store_true",
-        help="also show the incarnation, boot ID and configuration digest",
+        help="also show the incarnation, boot ID and configuration digest, and the details that"
+        " are omitted with many systems",
     )
     parser.add_argument(
         "--watch", action="store_true", help=f"refresh every {INTERVAL:g} s until interrupted"
@@ -129,22 +132,27 @@ def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
 def show(status: Status, page: Page, *, verbose: bool = False) -> None:
     """Print a human-readable status: the verdict first, then nodes, systems and events.
 
-    :param verbose: also print the incarnation, boot ID and configuration digest.
+    :param verbose: also print the incarnation, boot ID and configuration digest, and the details
+        that are omitted with many systems.
     """
     from flip.monitoring.problems import unreached
 
-    _show_verdict(status, page)
+    systems = {*status["systems"], *status["voting"]["granted"]}
+    brief = len(systems) > MOST_SYSTEMS and not verbose
+    _show_verdict(status, page, verbose=verbose)
     _show_node(status, page, verbose=verbose)
     _show_members(status, unreached(status), page)
     _show_systems(status, page)
-    show_addresses(status, page)
+    show_addresses(status, page, brief=brief)
+    if brief:
+        page.line("--verbose shows the addresses and leases of each system.")
     page.line()
-    show_exclusive(status, page)
+    show_exclusive(status, page, brief=brief)
     for event in sorted(status["events"], key=lambda event: event["time"])[-MOST_EVENTS:]:
         page.paragraph(Cell(when(event["time"]), "dim"), event["text"])
 
 
-def _show_verdict(status: Status, page: Page) -> None:
+def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
     from flip.alarms import Severity
     from flip.monitoring.problems import find_problems, headline
@@ -152,11 +160,19 @@ def _show_verdict(status: Status, page: Page) -> None:
     problems = find_problems(status)
     if not problems:
         page.line(Cell(headline(status, problems), "green"))
+    counts: Counter[str] = Counter()
+    omitted: Counter[str] = Counter()
     for problem in problems:
+        counts[problem.code] += 1
+        if counts[problem.code] > MOST_LINES and not verbose:
+            omitted[problem.code] += 1
+            continue
         critical = problem.severity is Severity.CRITICAL
         needs_action = critical or problem.cure is not None  # without a remedy, it clears by itself
         marker = "ALARM" if needs_action else "WAIT"
         page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
+    for code, count in omitted.items():
+        page.line(f"{count} more of [{code}]; --verbose shows all")
     page.line()
 
 
@@ -400,16 +416,20 @@ def _roles(status: Status, system: str) -> str:
     return ", ".join(descriptions)
 
 
-def show_addresses(status: Mapping[str, Any], page: Page) -> None:
-    """Print each system's units, addresses and address problems, and then the muted VIPs."""
+def show_addresses(status: Mapping[str, Any], page: Page, *, brief: bool = False) -> None:
+    """Print each system's units, addresses and address problems, and then the muted VIPs.
+
+    :param brief: omit the addresses that have no problem.
+    """
     for name, system in status["systems"].items():
         if system.get("units"):
             page.paragraph(Cell(f"{name}:"), _describe_units(system))
         managed = system["addresses"]  # by data point; None unless flip itself sets the VIPs
         if not managed:
             continue
-        _show_assigned(name, managed, page)
-        _show_verified(name, managed, page)
+        if not brief:
+            _show_assigned(name, managed, page)
+            _show_verified(name, managed, page)
         _show_address_problems(name, managed, page)
     if muted := status.get("muted"):
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
@@ -476,8 +496,11 @@ def _show_address_problems(name: str, managed: Mapping[str, Any], page: Page) ->
         page.line(f"{name}: {len(problems) - MOST_LINES} more; --json shows all")
 
 
-def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
-    """Print the leases that this node holds, then the grants that it has issued."""
+def show_exclusive(status: Mapping[str, Any], page: Page, *, brief: bool = False) -> None:
+    """Print the leases that this node holds, then the grants that it has issued.
+
+    :param brief: print only the state of the watchdogs.
+    """
     guard = status["guard"]
     if guard is not None:
         state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
@@ -487,6 +510,8 @@ def show_exclusive(status: Mapping[str, Any], page: Page) -> None:
             timeout = f" (timeout {device['timeout']} s)" if device["timeout"] else ""
             path = f" {device['path']}" if device["path"] else ""
             page.line(f"The watchdog device{path}{timeout} is {_device_state(device)}.")
+    if brief:
+        return
     for name, system in status["systems"].items():
         if system["grants"] is not None:
             _show_leases(name, system["grants"], page)

@@ -1,0 +1,117 @@
+"""The work and the output of an operator's commands, with few and with many systems."""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Callable
+from itertools import count
+
+from hamcrest import assert_that, contains_string, equal_to, less_than
+
+from flip.cli.inspection.status import MOST_LINES, MOST_SYSTEMS, show
+from flip.cli.page import Page
+from flip.monitoring.problems import find_problems
+from flip.monitoring.status import status
+from flip.simulation.world import World
+from flip.wire.eligibility import ExclusionCause
+from tests.cluster.case import ADDRESSES, SETTLING, ClusterTestCase, larger
+from tests.monitoring.statuses import ADDRESS, ask
+
+
+def lines_run(action: Callable[[], object]) -> int:
+    """Count the lines of Python that an action executes, including each turn of a loop."""
+    lines = count()
+
+    def trace(frame, event, argument):
+        next(lines)
+        return trace
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        action()
+    finally:
+        sys.settrace(previous)
+    return next(lines)
+
+
+class ManySystemsCase(ClusterTestCase):
+    """n0 serves a VIP per system, n1 is its standby, and n2 an arbiter."""
+
+    def serving(self, systems: int, **settings: object) -> World:
+        description = larger(3, 0)
+        common = {**ADDRESSES, "type": "failover", **settings}
+        declared = {f"s{n}": {**common, "data": [f"10.1.0.{n + 1}"]} for n in range(systems)}
+        description["cluster"]["system"] = declared
+        for id, server in description["servers"].items():
+            server["systems"] = [] if id == "n2" else list(declared)
+        world = World(description, seed=1)
+        self.addCleanup(world.close)
+        world.start()
+        world.run_until(lambda: all(map(world["n0"].held, declared)), SETTLING)
+        return world
+
+
+class WorkTests(ManySystemsCase):
+    """Ten times the systems take at most twelve times the work."""
+
+    def work(self, systems: int) -> dict[str, int]:
+        world = self.serving(systems)
+        parts = world["n0"].running_node.parts
+        reconciler = parts.reconciler
+        work = {"status": lines_run(lambda: status(parts))}
+        work["drain"] = lines_run(reconciler.failback.drain)
+        world.run(1)
+        work["drained status"] = lines_run(lambda: status(parts))
+        work["exclusion"] = lines_run(lambda: reconciler.eligibility.add(ExclusionCause.LINK))
+        work["undrain"] = lines_run(reconciler.failback.undrain)
+        world["n1"].leave()
+        world.run(2)
+        document = ask(world, "n0")
+        document["active_alarms"] = document["risks"][:1] * systems
+        for system in document["data"].values():
+            system["unserved"] = []
+        work["alarms"] = lines_run(lambda: find_problems(document))
+        return work
+
+    def test_work_is_linear(self) -> None:
+        few, many = self.work(8), self.work(80)
+        for step in few:
+            assert_that(many[step] / few[step], less_than(12), step)
+
+
+class OutputTests(ManySystemsCase):
+    """Lines that repeat for every system must not bury the others."""
+
+    def shown(self, world: World, id: str = "n0", *, verbose: bool = False) -> str:
+        output = io.StringIO()
+        show(ask(world, id), Page(output), verbose=verbose)
+        return " ".join(output.getvalue().split())
+
+    def test_alarms_of_one_kind_are_abbreviated(self) -> None:
+        world = self.serving(MOST_LINES + 2)
+        world["n1"].leave()
+        world.run(2)
+        text = self.shown(world)
+        assert_that(text.count("no healthy node remains"), equal_to(MOST_LINES))
+        assert_that(text, contains_string("2 more of [no-standby]; --verbose shows all"))
+        assert_that(text, contains_string("[node-stopped]"))
+        text = self.shown(world, verbose=True)
+        assert_that(text.count("no healthy node remains"), equal_to(MOST_LINES + 2))
+
+    def test_addresses_and_leases_of_many_systems_need_verbose(self) -> None:
+        systems = MOST_SYSTEMS + 1
+        world = self.serving(systems, exclusive=True)
+        world.run(2)
+        for id, phrase in (("n0", "are on eth0"), ("n0", "LEASE LEFT"), ("n2", "GRANTED HERE")):
+            assert_that(self.shown(world, id).count(phrase), equal_to(0))
+            assert_that(self.shown(world, id), contains_string("--verbose"))
+            assert_that(self.shown(world, id, verbose=True).count(phrase), equal_to(systems))
+
+    def test_address_problem_is_shown_among_many_systems(self) -> None:
+        document = ask(self.serving(MOST_SYSTEMS + 1), "n0")
+        document["systems"]["s0"]["addresses"] = {"10.1.0.1": ADDRESS}
+        output = io.StringIO()
+        show(document, Page(output))
+        assert_that(output.getvalue(), contains_string("address conflict"))
