@@ -269,19 +269,22 @@ class Reminders:
     def start(self, systems: Mapping[str, System]) -> None:
         """Start the intervals of these systems, in place of the running ones."""
         self.stop()
+        by_interval: dict[float, set[str]] = {}
         for name, system in systems.items():
             if system.addressing is not None and system.addressing.repeat:
-                loop = repeating(self._clock, partial(self._remind, name), "announcing")
-                self._loops.append(loop)
-                loop.start(system.addressing.repeat, now=False)
+                by_interval.setdefault(system.addressing.repeat, set()).add(name)
+        for interval, names in by_interval.items():
+            loop = repeating(self._clock, partial(self._remind, names), "announcing")
+            self._loops.append(loop)
+            loop.start(interval, now=False)
 
     def stop(self) -> None:
         """Stop announcing."""
         while self._loops:
             self._loops.pop().stop()
 
-    def _remind(self, system: str) -> None:
-        assignments = (held.assignment for held in self._managed if held.point[0] == system)
+    def _remind(self, systems: set[str]) -> None:
+        assignments = (held.assignment for held in self._managed if held.point[0] in systems)
         self._announcer.remind(
             [address for assignment in assignments for address in assignment.addresses]
         )

@@ -13,6 +13,7 @@ from contextlib import suppress
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.conflicts import ConditionLog
+from flip.addresses.host_needs import HostNeeds
 from flip.addresses.host_subnets import HostSubnets
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.managed import assignment
@@ -142,9 +143,9 @@ class _HostSettings:
         self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else (), owns)
         self.obstacles: dict[str, str] = {}
         self._flaws: dict[str, str] = {}  # the flaw of each system that has an alarm
-        # Two caches by system, which `check` fills and `switch` invalidates.
+        # Two caches, which `check` fills and `switch` invalidates.
         self._vips: dict[str, list[InterfaceVips]] = {}
-        self._needs: dict[str, list[RouteNeed]] | None = None
+        self._needs: HostNeeds | None = None
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Forget the systems that were removed; the next `check` examines the others."""
@@ -164,30 +165,38 @@ class _HostSettings:
         """Return the systems of a future configuration for whose VIPs no route would exist."""
         provided = {name: system for name, system in systems.items() if system.provider}
         vips = {name: vips_by_interface(system) for name, system in provided.items()}
-        return {
-            name
-            for name, needs in route_needs(provided, vips).items()
-            if self._reply_routes.would_exclude(needs)
-        }
+        needs = route_needs(provided, vips)
+        with self._kernel.cached_settings():
+            return {name for name in needs if self._reply_routes.would_exclude(needs[name])}
 
     def check(self) -> None:
         """Update each system's obstacle and flaw from the host's settings and routes."""
-        for name, system in self._systems.items():
-            if name not in self._vips:
-                self._vips[name] = vips_by_interface(system)
-        if self._needs is None:
-            self._needs = route_needs(self._systems, self._vips)
-        needs = self._needs
+        needs = self._current_needs()
         if self._subnets is not None:
-            self._subnets.survey([need for listed in needs.values() for need in listed])
-        for name, system in self._systems.items():
-            excluded = name in self.obstacles
-            no_route = self._reply_routes.obstacle(system, needs[name], excluded=excluded)
-            obstacles = map(self._kernel.setting_obstacle, self._vips[name])
-            self.update_obstacle(name, _first(obstacles) or no_route)
-            flaws = map(self._kernel.setting_flaw, self._vips[name])
-            route_flaw = self._reply_routes.flaw(system, needs[name])
-            self._update_flaw(name, _first(flaws) or route_flaw)
+            self._subnets.survey(needs.merged_routes)
+        may_recover = {*self.obstacles, *self._flaws, *self._reply_routes.waiting()}
+        with self._kernel.cached_settings():
+            for name in sorted(needs.doubtful(self._kernel) | may_recover):
+                if name in self._systems:
+                    self._judge(name, needs.routes[name])
+
+    def _current_needs(self) -> HostNeeds:
+        if self._needs is None:
+            for name, system in self._systems.items():
+                if name not in self._vips:
+                    self._vips[name] = vips_by_interface(system)
+            self._needs = HostNeeds(self._systems, self._vips)
+        return self._needs
+
+    def _judge(self, name: str, needs: list[RouteNeed]) -> None:
+        """Update the obstacle and the flaw of one system."""
+        system = self._systems[name]
+        no_route = self._reply_routes.obstacle(system, needs, excluded=name in self.obstacles)
+        obstacles = map(self._kernel.setting_obstacle, self._vips[name])
+        self.update_obstacle(name, _first(obstacles) or no_route)
+        flaws = map(self._kernel.setting_flaw, self._vips[name])
+        route_flaw = self._reply_routes.flaw(system, needs)
+        self._update_flaw(name, _first(flaws) or route_flaw)
 
     def _update_flaw(self, system: str, flaw: str | None) -> None:
         """Raise a system's alarm for a flaw, or clear it for None."""
@@ -249,7 +258,7 @@ class LinkMonitor:
         self._systems = systems
         self._clock = clock
         self._kernel = kernel
-        self._interfaces = {name: interfaces(system) for name, system in systems.items()}
+        self._users = _users(systems)
         self._eligibility = eligibility
         self._recovered = recovered
         self._events = events
@@ -281,13 +290,13 @@ class LinkMonitor:
 
         New systems and interfaces are not examined here: the caller must call `evaluate` later.
         """
-        self._interfaces = {name: interfaces(system) for name, system in systems.items()}
+        self._users = _users(systems)
         self._systems = systems
         self._settings.switch(systems)
         for name in list(self._ports):
             self._report_port(name)
         for system, name in list(self._exclusions):
-            if name not in self._interfaces.get(system, ()):
+            if system not in self._users.get(name, ()):
                 self._update_eligibility((system, name), None)
 
     def memory(self) -> LinksMemory:
@@ -340,8 +349,8 @@ class LinkMonitor:
                 self._subnets.start(self._settings.check)
             self._lost_at = self._restore_lost() if self._resumed_first else {}
         self._settings.check()
-        for name in sorted({name for names in self._interfaces.values() for name in names}):
-            self.link_changed(name, self._links.get(name))
+        for name in sorted(self._users):
+            self._evaluate_link(name)
 
     def _restore_lost(self) -> dict[str, float]:
         """Return since when each link is down, from the restored memory and the first snapshot.
@@ -377,18 +386,22 @@ class LinkMonitor:
             self._lost_at.pop(name, None)
         elif before is not None and before.up:
             self._lost_at[name] = self._clock.seconds()
-        cause = link_problem(name, link)
-        if self._is_used(name):
+        if name in self._users:
             self._settings.check()  # first, so that the node is not eligible in between
-            self._report_link(name, cause)
+        self._evaluate_link(name)
+
+    def _evaluate_link(self, name: str) -> None:
+        """Report the state of an interface, and apply it to the systems that use it."""
+        if name in self._users:
+            self._report_link(name, link_problem(name, self._links.get(name)))
         self._report_port(name)
-        for system in self._interfaces:
+        for system in self._users.get(name, ()):
             self._apply_link_state(system, name)
 
     def _apply_link_state(self, system: str, name: str) -> None:
         """Update a system's eligibility for the state of an interface, once that counts."""
         self._timers.cancel(self._apply_link_state, system, name)
-        if name not in self._interfaces.get(system, ()):
+        if system not in self._users.get(name, ()):
             return
         link = self._links.get(name)
         cause = link_problem(name, link)
@@ -402,9 +415,6 @@ class LinkMonitor:
                 cause = None
         self._update_eligibility((system, name), cause or self._port_cause(system, link))
 
-    def _is_used(self, name: str) -> bool:
-        return any(name in names for names in self._interfaces.values())
-
     def _port_cause(self, system: str, link: Link | None) -> str | None:
         """Return why a bridge or bond port cannot serve IPv6 VIPs; its master answers ARP."""
         if link and link.port and link.name in interfaces(self._systems[system], version=6):
@@ -413,7 +423,7 @@ class LinkMonitor:
 
     def _report_port(self, name: str) -> None:
         link = self._links.get(name)
-        if link and link.port and self._is_used(name):
+        if link and link.port and name in self._users:
             self._ports.add(name)
             message = (
                 f"{name} is a {link.port} port: IPv6 addresses on it do not answer, and IPv4"
@@ -452,6 +462,15 @@ class LinkMonitor:
 def _first(problems: Iterable[str | None]) -> str | None:
     """Return the first problem that is present, or None."""
     return next(filter(None, problems), None)
+
+
+def _users(systems: Mapping[str, System]) -> dict[str, dict[str, None]]:
+    """Return the names of the systems that use each interface, in order."""
+    users: dict[str, dict[str, None]] = {}
+    for name, system in systems.items():
+        for interface in interfaces(system):
+            users.setdefault(interface, {})[name] = None
+    return users
 
 
 def interfaces(system: System, version: int | None = None) -> frozenset[str]:

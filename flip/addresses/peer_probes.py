@@ -24,7 +24,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.conflicts import AT_ONCE, PROBE_DELAY
 from flip.addresses.links import is_unwatched
-from flip.addresses.managed import ManagedAddresses
+from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.probe_paths import ProbePath, ProbePaths
 from flip.addresses.resolution import (
     MISSES,
@@ -312,7 +312,7 @@ class PeerProbes:
         self._steps += 1
         self._drop_outdated_findings()
         self._due_paths.update(dict.fromkeys(self.paths.stale(self._clock.seconds())))
-        if self._due or self._round is not None:
+        if self._due:
             return  # the rounds have not caught up yet
         self._due.update(dict.fromkeys([*self._next_of_pass(), *self._next_unanswered()]))
         self._ask()
@@ -456,26 +456,32 @@ class PeerProbes:
             yield Question(key.peer, key.interface, tuple(vips), key.control)
 
     def _path_questions(self, planned: Iterable[Question]) -> Iterator[Question]:
-        """Yield a question for each due path, unless one about a verified VIP is planned."""
+        """Yield a question for each due path, unless one about a verified VIP is planned.
+
+        One question is enough for a bundle that works.
+        """
         covered = {asked.path for asked in planned if any(map(self._is_verified, asked.vips))}
         due = [path for path in self._due_paths if path not in covered and self._can_ask(path.peer)]
         self._due_paths.clear()
+        if not due:
+            return
+        asked_bundles = {path.bundle for path in covered}
+        held_by_system: dict[str, list[ManagedPoint]] = {}
+        for held in self._managed:
+            held_by_system.setdefault(held.point[0], []).append(held)
         for path in due:
+            if path.bundle in asked_bundles and not self.paths.needs_own_probe(path):
+                continue
+            points = held_by_system.get(path.system, ())
             # A VIP that has answered before is preferred, because its silence points to the path.
-            vips = chain(filter(self._is_verified, self._vips_on(path)), self._vips_on(path))
+            vips = chain(filter(self._is_verified, _vips_on(path, points)), _vips_on(path, points))
             if (vip := next(filter(self._should_answer, vips), None)) is not None:
                 control = control_for(vip.address.ip, self._verifier.own_addresses(path.interface))
+                asked_bundles.add(path.bundle)
                 yield Question(path.peer, path.interface, (vip,), control)
 
     def _is_verified(self, vip: Vip) -> bool:
         return vip.address in self.verified.get(vip.point, ())
-
-    def _vips_on(self, path: ProbePath) -> Iterator[Vip]:
-        for held in self._managed:
-            if held.point[0] == path.system and held.assignment.interface == path.interface:
-                for address in held.assignment.addresses:
-                    if address.version == path.version:
-                        yield Vip(held.point, address)
 
     def _ask(self) -> None:
         """Start a round, unless one is running or nothing is due."""
@@ -542,6 +548,7 @@ class PeerProbes:
             is_undecided = self.paths.note(path, vip.point, result, now)
             if is_undecided:
                 self._due_paths[path] = None
+        self._due_paths.update(dict.fromkeys(self.paths.implicated(now)))
 
     def _record_vips(self, ended: Round) -> None:
         """Record what a round shows about each VIP, queue the undecided ones, and change peers."""
@@ -578,6 +585,15 @@ class PeerProbes:
         elif evidence.dead:
             _store(self.verified, vip, None)
         return evidence
+
+
+def _vips_on(path: ProbePath, points: Iterable[ManagedPoint]) -> Iterator[Vip]:
+    """Yield the VIPs of data points that have a path's interface and IP version."""
+    for held in points:
+        if held.assignment.interface == path.interface:
+            for address in held.assignment.addresses:
+                if address.version == path.version:
+                    yield Vip(held.point, address)
 
 
 def _store(by_point: dict[Point, dict[Address, T]], vip: Vip, value: T | None) -> None:

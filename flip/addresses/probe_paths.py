@@ -2,6 +2,9 @@
 
 A round without any reply says nothing about a VIP: the peer may not share the link at all. It says
 something about the link only if the same two nodes have reached each other there before.
+
+Each system has its own paths, and so its own findings. The paths that differ only in their system
+form a *bundle*. While a bundle has replies, a probe over one of its paths stands for all of them.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ from flip.addresses.resolution import MISSES, Evidence, RoundOutcome
 from flip.guard.interface import Point
 
 STALE = 25.0  # seconds without a reply, after which the next step of the sweep probes a path
+Bundle = tuple[str, int, str]  # an interface, an IP version and a peer
 
 
 class ProbePath(NamedTuple):
@@ -25,9 +29,10 @@ class ProbePath(NamedTuple):
     version: int
     peer: str
 
-    def shares_link(self, other: ProbePath) -> bool:
-        """Return whether two paths differ at most in their peer."""
-        return self._replace(peer=other.peer) == other
+    @property
+    def bundle(self) -> Bundle:
+        """What this path has in common with those of other systems."""
+        return self.interface, self.version, self.peer
 
 
 @dataclass(slots=True)
@@ -36,6 +41,11 @@ class _PathState:
 
     replied: float = -math.inf
     evidence: Evidence = field(default_factory=Evidence)
+
+    @property
+    def doubted(self) -> bool:
+        """Whether the last round had no reply; only a reply leaves the evidence empty."""
+        return any(self.evidence)
 
 
 class ProbePaths:
@@ -54,6 +64,9 @@ class ProbePaths:
         self.proven: set[ProbePath] = set()
         self._can_ask = can_ask
         self._states: dict[ProbePath, _PathState] = {}
+        self._peers: dict[str, None] = {}  # of all paths that have been watched
+        self._replied: dict[Bundle, float] = {}  # when any of its paths last had a reply
+        self._silent: set[Bundle] = set()  # those whose last probe had no reply
 
     def known(self) -> list[ProbePath]:
         """Return the watched paths, the lost ones first."""
@@ -62,7 +75,8 @@ class ProbePaths:
     def restore(self, path: ProbePath, lost: Point | None) -> None:
         """Add a path of the previous run, with its entry in `lost` if it had one."""
         self.proven.add(path)
-        self._states[path] = _PathState()
+        self.remove(path)
+        self._watch(path)
         if lost is not None:
             self._states[path].evidence = Evidence(misses=MISSES)
             self.lost[path] = lost
@@ -74,8 +88,8 @@ class ProbePaths:
 
     def expect(self, path: ProbePath) -> None:
         """Watch a path that is known to have worked, unless a usable peer covers its link."""
-        if not any(path.shares_link(other) and self._can_ask(other.peer) for other in self._states):
-            self._states.setdefault(path, _PathState())
+        if not any(self._can_ask(other.peer) for other in self._on_link(path)):
+            self._watch(path)
 
     def remove(self, path: ProbePath) -> None:
         """Stop watching a path."""
@@ -89,8 +103,25 @@ class ProbePaths:
             self._states[path] = _PathState()
 
     def stale(self, now: float) -> list[ProbePath]:
-        """Return the paths that have had no recent reply."""
-        return [path for path, state in self._states.items() if now - state.replied >= STALE]
+        """Return the paths without a recent reply, except those that their bundle stands for."""
+        working = {bundle for bundle, replied in self._replied.items() if now - replied < STALE}
+        return [
+            path
+            for path, state in self._states.items()
+            if now - state.replied >= STALE and (state.doubted or path.bundle not in working)
+        ]
+
+    def needs_own_probe(self, path: ProbePath) -> bool:
+        """Return whether the last probe over a path, or over its bundle, had no reply."""
+        state = self._states.get(path)
+        return path.bundle in self._silent or (state is not None and state.doubted)
+
+    def implicated(self, now: float) -> list[ProbePath]:
+        """Return the stale paths that have yet to be probed although their bundle is silent."""
+        if not self._silent:
+            return []
+        unprobed = (path for path in self.stale(now) if not self._states[path].doubted)
+        return [path for path in unprobed if path.bundle in self._silent]
 
     def note(self, path: ProbePath, point: Point, found: RoundOutcome, now: float) -> bool:
         """Record the `path_outcome` of a round; return whether the next should follow at once.
@@ -105,11 +136,14 @@ class ProbePaths:
         if state is None:
             return False
         state.evidence = state.evidence.after(found)
-        has_replied = state.evidence == Evidence()  # only a reply leaves the evidence empty
         if state.evidence.dead:
             self.lost.setdefault(path, point)
-        elif has_replied:
+        if state.doubted:
+            self._silent.add(path.bundle)
+        else:
             state.replied = now
+            self._replied[path.bundle] = now
+            self._silent.discard(path.bundle)
             self.lost.pop(path, None)
         return state.evidence.open
 
@@ -119,8 +153,17 @@ class ProbePaths:
         A path with misses stays while its peer can be asked. That also applies to `path` itself,
         which otherwise starts afresh.
         """
-        for other in list(filter(path.shares_link, self._states)):
+        for other in self._on_link(path):
             is_being_judged = self._states[other].evidence.misses and self._can_ask(other.peer)
             if not is_being_judged:
                 self.remove(other)
+        self._watch(path)
+
+    def _watch(self, path: ProbePath) -> None:
+        self._peers[path.peer] = None
         self._states.setdefault(path, _PathState())
+
+    def _on_link(self, path: ProbePath) -> list[ProbePath]:
+        """Return the watched paths that differ from a path at most in their peer."""
+        candidates = (path._replace(peer=peer) for peer in self._peers)
+        return [candidate for candidate in candidates if candidate in self._states]

@@ -102,6 +102,10 @@ class ReplyRoutes:
         self._missing_since: dict[str, float] = {}  # by system
         self._flawed_since: dict[str, float] = {}  # by system
 
+    def waiting(self) -> set[str]:
+        """Return the systems that lacked a route when they were last judged."""
+        return self._missing_since.keys() | self._flawed_since.keys()
+
     def would_exclude(self, needs: Iterable[RouteNeed]) -> bool:
         """Return whether a system with these needs would have an `obstacle`."""
         return any(is_unmet(self._kernel, need) and self._expects_address(need) for need in needs)

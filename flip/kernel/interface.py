@@ -9,6 +9,7 @@ import os
 import re
 import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple, Protocol, overload
 
@@ -399,6 +400,12 @@ class Kernel(Protocol):
 
     def outgoing(self, ip: str) -> int | None:
         """Return the index of the interface through which a destination is routed, or None."""
+
+    def cached_settings(self) -> AbstractContextManager[None]:
+        """Return a context in which each sysctl and each `has_route` is read only once.
+
+        Do not wait inside it.
+        """
 
     def has_route(self, interface: str, version: int) -> bool:
         """Return False if no route, except link-local ones, leads through an existing interface."""

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import cache
 from ipaddress import ip_address
 from typing import Any
 
@@ -30,7 +32,7 @@ from flip.kernel.connections import TcpConnections
 from flip.kernel.fib.interface_routes import InterfaceRoutes
 from flip.kernel.fib.routes import LinuxRouting
 from flip.kernel.fib.routing import Routing
-from flip.kernel.host_settings import flaw, obstacle, sharing_obstacle
+from flip.kernel.host_settings import Sysctls, flaw, obstacle, sharing_obstacle
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -104,7 +106,8 @@ class LinuxKernel:
         # With a shared budget, the announcements of one batch would wait behind the next batch.
         self._packets = Packets(reactor, TimeSlicer(reactor))
         self._gateways = Gateways(reactor.seconds)
-        self._interface_routes = InterfaceRoutes(self._sockets)
+        self._route_exists: Callable[[int, int], bool] = InterfaceRoutes(self._sockets).exist
+        self._sysctl: Sysctls = sysctl
         self._probes = PendingProbes(reactor, self._table.links, probe_limit)
         self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)
         self._timers = Timers(reactor)  # of the table, which must not import Twisted
@@ -292,9 +295,20 @@ class LinuxKernel:
         """Return the index of the interface through which a destination is routed, or None."""
         return outgoing(self._sockets, ip)
 
+    @contextmanager
+    def cached_settings(self) -> Iterator[None]:
+        """Read each sysctl and each `has_route` only once, until the context ends."""
+        before = self._sysctl, self._route_exists
+        self._sysctl = cache(self._sysctl)
+        self._route_exists = cache(self._route_exists)
+        try:
+            yield
+        finally:
+            self._sysctl, self._route_exists = before
+
     def has_route(self, interface: str, version: int) -> bool:
         """Return False if no route, except link-local ones, leads through an existing interface."""
-        return self._interface_routes.exist(self._table.links[interface].number, version)
+        return self._route_exists(self._table.links[interface].number, version)
 
     def anchor_obstacle(self, interface: str, anchor: str) -> str | None:
         """Return why addresses on an interface cannot share this anchor's lifetime, or None."""
@@ -314,7 +328,8 @@ class LinuxKernel:
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         """Return the host setting that would keep VIPs from working, or None."""
         link = self._table.links.get(vips.interface)
-        if link is not None and (reason := obstacle(sysctl, vips, link, self._table.addresses)):
+        present = self._table.addresses
+        if link is not None and (reason := obstacle(self._sysctl, vips, link, present)):
             return reason
         if vips.macvlan is None:
             return None
@@ -325,11 +340,11 @@ class LinuxKernel:
         link = self._table.links.get(vips.interface)
         if link is None or not link.announces:
             return None
-        return sharing_obstacle(sysctl, vips, self._table.addresses)
+        return sharing_obstacle(self._sysctl, vips, self._table.addresses)
 
     def setting_flaw(self, vips: InterfaceVips) -> str | None:
         """Return the host setting under which VIPs work, but not as configured, or None."""
-        return flaw(sysctl, vips)
+        return flaw(self._sysctl, vips)
 
     def replacement(self, interface: str) -> str | None:
         """Return why this process has just deleted a macvlan with its addresses, or None."""

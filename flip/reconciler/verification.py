@@ -238,12 +238,15 @@ class Verification:
             self._scheduler.ask()
         if self._round is not _Round.NONE:
             return  # the previous round is still running
-        self._round = _Round.PERIODIC
         held = [
             datum for datum, phase in self._resource_table.claims().items() if phase is Phase.HELD
         ]
-        if self._in_bulk and isinstance(self._runner, Provider):
+        if held and self._in_bulk and isinstance(self._runner, Provider):
             held = self._runner.doubtful(self._resource_table.system.name, held)
+        if not held:
+            self._report_summary()
+            return  # without a pass, which would visit every system
+        self._round = _Round.PERIODIC
         for datum in held:
             self._hook_queue.add(datum, HookPriority.CLEANING)
         self._scheduler.ask()

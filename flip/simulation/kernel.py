@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
 from twisted.internet.defer import Deferred, succeed
@@ -189,6 +190,9 @@ class StackClient:
 
     def outgoing(self, ip: str) -> int | None:
         return None
+
+    def cached_settings(self) -> AbstractContextManager[None]:
+        return nullcontext()
 
     def has_route(self, interface: str, version: int) -> bool:
         return True
