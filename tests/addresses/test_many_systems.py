@@ -143,6 +143,20 @@ class ExclusiveSystemsTests(ManySystemsCase):
         self.renew_all()
         assert self.managed.groups["s2"][0] is group
 
+    def test_new_anchor_replaces_the_cached_renewal(self):
+        self.renew_all()
+        self.change("s1", exclusive=True, lease=5.0, shared_lease=True)
+        self.renew_all()
+        anchored = {change.address.ip for change in self.kernel.take_changes() if change.anchor}
+        assert_that(anchored, equal_to({FIRST}))
+
+    def test_grant_shortly_before_the_expiry_is_not_left_to_the_next_round(self):
+        self.pass_time(2.25)
+        self.kernel.take_changes()
+        self.grant(3.5, "s1")
+        self.clock.advance(0)
+        assert_that(self.renewed(), equal_to({FIRST: 3}))
+
     def test_bug_in_one_system_stops_no_other(self):
         self.renew_all()
         self.managed.groups["s1"][0].term = None

@@ -123,6 +123,12 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.lifetimes(), equal_to([8, 8]))
         assert not any(flags & ACK for _, flags, _ in self.host.requests), "not the fast path"
 
+    def test_renewal_after_its_deadline_is_not_sent(self) -> None:
+        self.renewal = Renewal([AddAddress(ADDRESS, 1, by=1.2)])
+        self.harness.advance(2)
+        assert_that([error.errno for error in self.renew()], equal_to([errno.ETIME]))
+        assert_that(self.host.requests, has_length(0))
+
     def test_lifetime_that_no_longer_fits_after_a_wait_never_reaches_the_kernel(self) -> None:
         self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         lock = self.kernel._exchange._lock
