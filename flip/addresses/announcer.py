@@ -264,26 +264,29 @@ class Reminders:
         self._clock = clock
         self._announcer = announcer
         self._managed = managed
-        self._loops: list[LoopingCall] = []
+        # Both by interval.
+        self._systems: dict[float, set[str]] = {}
+        self._loops: dict[float, LoopingCall] = {}
 
     def start(self, systems: Mapping[str, System]) -> None:
-        """Start the intervals of these systems, in place of the running ones."""
-        self.stop()
-        by_interval: dict[float, set[str]] = {}
+        """Announce these systems from now on; an interval that is running is not restarted."""
+        self._systems = {}
         for name, system in systems.items():
             if system.addressing is not None and system.addressing.repeat:
-                by_interval.setdefault(system.addressing.repeat, set()).add(name)
-        for interval, names in by_interval.items():
-            loop = repeating(self._clock, partial(self._remind, names), "announcing")
-            self._loops.append(loop)
+                self._systems.setdefault(system.addressing.repeat, set()).add(name)
+        for interval in self._loops.keys() - self._systems.keys():
+            self._loops.pop(interval).stop()
+        for interval in sorted(self._systems.keys() - self._loops.keys()):
+            loop = repeating(self._clock, partial(self._remind, interval), "announcing")
+            self._loops[interval] = loop
             loop.start(interval, now=False)
 
     def stop(self) -> None:
         """Stop announcing."""
-        while self._loops:
-            self._loops.pop().stop()
+        self.start({})
 
-    def _remind(self, systems: set[str]) -> None:
+    def _remind(self, interval: float) -> None:
+        systems = self._systems[interval]
         assignments = (held.assignment for held in self._managed if held.point[0] in systems)
         self._announcer.remind(
             [address for assignment in assignments for address in assignment.addresses]

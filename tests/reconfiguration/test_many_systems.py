@@ -144,6 +144,18 @@ class UnchangedSystemTests(ReconfigurationCase):
         self.apply(file)
         assert_that(self.reconfigured(), equal_to({"job", "leased-job"}))
 
+    def test_changes_do_not_postpone_the_reminders_of_another_system(self):
+        config = {"interface": "eth0", "announce": {"count": 1, "repeat": 5000}}
+        reminding = VIPS | {"config": config, "data": ["192.0.2.30"]}
+        self.apply(with_systems(self.file, edited=EDITED, reminding=reminding))
+        self.world.run(2)
+        self.announced.clear()
+        added = reminding | {"data": ["192.0.2.31"]}
+        self.apply(with_systems(self.file, edited=EDITED, reminding=reminding, added=added))
+        self.world.run(2)
+        reminded = {address.ip for address in self.announced[-1]}
+        assert_that(reminded, equal_to({"192.0.2.30", "192.0.2.31"}))
+
     def test_a_review_examines_no_failures_or_leases_of_other_working_systems(self):
         """Each of these searches would make its cost quadratic in the number of systems."""
         failures = self.record(forecast, "start_obstacle")
