@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+
 from hamcrest import assert_that, equal_to, has_length
 
 from flip.monitoring.status import status
@@ -45,6 +47,7 @@ class StepTests(ClusterTestCase):
         first.abortConnection()
         self.world.run(BRIEF / 2)
         assert_that(first.value(), equal_to(b""))
+        gc.collect()  # an attempt to answer it would be logged as an unhandled error
         assert_that(get(self.site, "/metrics").body, equal_to(second.answer().body))
         assert_that(begun, has_length(1))
         self.world.run(BRIEF)
