@@ -117,6 +117,17 @@ class LeaseTests(ConfigurationCase):
     def test_exclusive_lease_too_short_to_remove_all_addresses_warns(self) -> None:
         assert_that(self.share(0, exclusive=True), contains_string("use at least 10000"))
 
+    def test_systems_with_the_same_lease_count_together_and_warn_once(self) -> None:
+        self.provide(10_000, 3000)
+        whole = self.systems["ip"]
+        names = ["ip", "second", "third", "fourth"]
+        for number, name in enumerate(names):
+            self.systems[name] = whole | {"data": whole["data"][number::4]}
+        self.servers["flip"]["systems"] = names
+        (warning,) = (one for one in self.warnings() if "renew" in one)
+        assert_that(warning, contains_string("renewal of 10000 addresses"))
+        assert_that(warning, contains_string("4 systems have this lease"))
+
 
 class QuorumTests(ConfigurationCase):
     """Quorums that prevent failover or allow split brain."""

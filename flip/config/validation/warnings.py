@@ -18,6 +18,7 @@ from functools import cache
 from ipaddress import ip_address
 from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 from flip.advice import sysctl_command
 from flip.config.declarations import ONE_OWNER, executable
@@ -38,7 +39,7 @@ from flip.config.validation import (
 )
 from flip.config.validation.insecure_keys import why_insecure
 from flip.config.validation.partial import PartialDocument
-from flip.config.values import Addressing, Check, Config, Problem, Program, System
+from flip.config.values import Check, Config, Problem, Program, System
 from flip.plurals import quantity
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
@@ -447,35 +448,53 @@ def timing(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of leases that are too short for the number of addresses, or cannot be shared."""
+    by_lease: dict[tuple[bool, float], list[_LeasedSystem]] = {}
     for name in config.me.systems:
         system = config.systems[name]
-        if system.addressing is not None:
-            yield from _lease_warnings(system, system.addressing, host)
+        if system.addressing is None:
+            continue
+        shared = system.addressing.shared_lease
+        obstacle = _sharing_obstacle(system, host) if shared else None
+        if obstacle:
+            yield ValidationIssue(
+                ("cluster", "system", name, "config", "shared_lease"),
+                f"has no effect on this host, so each address has its own lifetime: {obstacle}",
+            )
+        if shared and not obstacle:
+            renewed = sum(":" in datum for datum in system.data)  # IPv6 cannot share
+        else:
+            renewed = len(system.data)
+        lease = system.lease if system.exclusive else system.addressing.kernel_lease
+        leased = _LeasedSystem(name, len(system.data), renewed, shared)
+        by_lease.setdefault((system.exclusive, lease), []).append(leased)
+    for (exclusive, lease), systems in by_lease.items():
+        yield from _lease_warnings(systems, lease, exclusive=exclusive)
+
+
+class _LeasedSystem(NamedTuple):
+    """How many addresses a system has, and how many of them need a renewal of their own."""
+
+    name: str
+    addresses: int
+    renewed: int
+    shared_lease: bool
 
 
 def _lease_warnings(
-    system: System, addressing: Addressing, host: Host
+    systems: list[_LeasedSystem], lease: float, *, exclusive: bool
 ) -> Iterator[ValidationIssue]:
-    path: JsonPath = ("cluster", "system", system.name)
-    shared = addressing.shared_lease
-    obstacle = _sharing_obstacle(system, host) if shared else None
-    if obstacle:
-        message = f"has no effect on this host, so each address has its own lifetime: {obstacle}"
-        yield ValidationIssue((*path, "config", "shared_lease"), message)
-    if shared and not obstacle:
-        renewed = sum(":" in datum for datum in system.data)  # IPv6 cannot share
-    else:
-        renewed = len(system.data)
-    if system.exclusive:
-        lease = system.lease
-        lease_path = (*path, "lease")
-        if problem := _slow_removal(len(system.data), lease):
-            yield ValidationIssue(lease_path, problem)
-    else:
-        lease = addressing.kernel_lease
-        lease_path = (*path, "config", "kernel_lease")
+    """Warn once, at the largest, about systems that are renewed and expire together."""
+    largest = max(systems, key=lambda system: system.addresses)
+    setting = ("lease",) if exclusive else ("config", "kernel_lease")
+    path: JsonPath = ("cluster", "system", largest.name, *setting)
+    scope = f" ({len(systems)} systems have this lease)" if len(systems) > 1 else ""
+    addresses = sum(system.addresses for system in systems)
+    if exclusive and (problem := _slow_removal(addresses, lease)):
+        yield ValidationIssue(path, f"{problem}{scope}")
+    renewed = sum(system.renewed for system in systems)
     if lease and (problem := _slow_renewal(renewed, lease)):
-        yield ValidationIssue(lease_path, problem if shared else f"{problem}, or set shared_lease")
+        alternative = "" if largest.shared_lease else ", or set shared_lease"
+        yield ValidationIssue(path, f"{problem}{alternative}{scope}")
 
 
 def _slow_removal(count: int, lease: float) -> str | None:
