@@ -84,12 +84,14 @@ class ProbeTests(IdleCase):
         world = self.settled(system_each(VIPS, SECOND_LINK))
         self.asked.clear()
         world.run_until(lambda: ("n1", VIPS[-1], "192.168.0.2") in self.asked, 90)
+        world.run(0.5)  # until that round has ended
         replies = kernel.replies
         cut = self.patch(
             kernel, "replies", lambda by, to: () if to.interface == "eth1" else replies(by, to)
         )
-        world.run(42)  # the rest of the promised 45 s is for telling the peers
         lost = world["n0"].running_node.parts.addresses.lost_paths
+        world.run_until(lost, 41)  # the rest of the promised 45 s is for telling the peers
+        world.run(1)
         assert_that({path.system for path in lost()}, equal_to(set(map(name_of, SECOND_LINK))))
         cut.restore()
         world.run(SWEEP + 2)
