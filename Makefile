@@ -155,7 +155,7 @@ failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install
 partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
 
-many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 12 minutes)
+many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 11 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems
 
 pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (root; about 15 minutes)
