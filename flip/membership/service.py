@@ -257,7 +257,8 @@ class Membership(Service):
             begin=self._exchange_states,
             probe=self.detector.probe_soon,
         )
-        self.push = GossipBatcher(reactor, rng, self.roster, self.protocol.gossip, self.backoff)
+        self._pushed: dict[str, Record] = {}  # by peer: the last own record that needed TCP
+        self.push = GossipBatcher(reactor, rng, self.roster, self._push_to, self.backoff)
         self._search = PeerSearch(reactor, self.detector.ping_unreachable)
         self.roster.subscribe(self._changed)
         # This comes last: it publishes the first record, to which the parts above react.
@@ -444,7 +445,17 @@ class Membership(Service):
     def push_to_all(self) -> None:
         """Push queued updates to every peer immediately."""
         for peer in self.roster.others:
-            self.protocol.gossip(peer)
+            self._push_to(peer)
+
+    def _push_to(self, peer: str) -> None:
+        """Send the queued updates, and over TCP an own record that is too large for a datagram."""
+        self.protocol.gossip(peer)
+        if self._dissemination.about(self.roster.me) is not None:
+            return
+        is_new = self._pushed.get(peer) != self.own.record
+        if is_new and self._may_exchange and self.quorum_tracker.reachable.get(peer):
+            self._pushed[peer] = self.own.record
+            self.sync.push(peer)
 
     def _pinged(self, peer: str, response: int) -> int:
         self.lag_monitor.check()  # a ping that waited during a stall must not count as fresh
@@ -474,10 +485,14 @@ class Membership(Service):
         self._anti_entropy.start_due()
 
     def _exchange_states(self, peer: str) -> None:
+        if self._may_exchange:
+            self.sync.begin(peer)
+
+    @property
+    def _may_exchange(self) -> bool:
         # While the witness is blocked, a running peer answers no pings of this node. A peer that
         # cannot reach this node would vote it down again after each exchange.
-        if self.running and not (self.protocol.mute or self.refusals.blocks_witness):
-            self.sync.begin(peer)
+        return bool(self.running) and not (self.protocol.mute or self.refusals.blocks_witness)
 
     def _late(self, stall: float) -> None:
         """Slow down after a lag, and discard all evidence after a stall longer than the timeout."""

@@ -115,6 +115,7 @@ class Sync(Factory):
         self._dropped = dropped
         self._barred = barred
         self._exchanges: dict[str, Deferred[None]] = {}  # by peer: those that this node started
+        self._outdated: set[str] = set()  # the peers whose running exchange predates a `push`
         self._accepted: dict[SyncProtocol, Address] = {}  # oldest first
         self._stopped = False
 
@@ -126,11 +127,17 @@ class Sync(Factory):
     def begin(self, peer: str) -> None:
         """Start a state exchange with `peer`, unless one is in progress."""
         if peer not in self._exchanges and not self._stopped:
+            self._outdated.discard(peer)
             done = Deferred.fromCoroutine(self._exchange(peer))
             self._exchanges[peer] = done
             done.addCallbacks(
                 lambda _: self._succeeded(peer), lambda failure: self._failed(peer, failure)
             ).addErrback(lambda error: _log.failure("cannot finish a state exchange", error))
+
+    def push(self, peer: str) -> None:
+        """Send `peer` the present state, after the exchange that is in progress, if any."""
+        self._outdated.add(peer)
+        self.begin(peer)
 
     def stop(self) -> None:
         """Abort state exchanges and inbound connections, and refuse new ones."""
@@ -316,6 +323,8 @@ class Sync(Factory):
         self.last[peer] = self._clock.seconds()
         if self.errors.pop(peer, None) is not None:
             _log.info("state exchange with {peer} over TCP works again", peer=peer)
+        if peer in self._outdated:
+            self.begin(peer)
         self._learnt(peer)
 
     def _failed(self, peer: str, failure: Failure) -> None:

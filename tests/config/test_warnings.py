@@ -579,8 +579,8 @@ class SizeTests(ConfigurationCase):
         self.description["max_packet"] = 600
         expected = (
             "max_packet: a server's system names require packets of up to 729 bytes; increase it"
-            " to that size, or peers learn of a drain or a failure seconds late, which delays the"
-            " takeover"
+            " to that size. Otherwise a drain or a failure is announced over TCP, which takes"
+            " seconds in a cluster of ten or more servers"
         )
         assert_that(self.warnings(), equal_to([expected]))
 

@@ -546,7 +546,8 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"
-            " size, or peers learn of a drain or a failure seconds late, which delays the takeover"
+            " size. Otherwise a drain or a failure is announced over TCP, which takes seconds in a"
+            " cluster of ten or more servers"
         )
         yield ValidationIssue(("max_packet",), message)
 
